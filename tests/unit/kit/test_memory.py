@@ -11,7 +11,7 @@ import pytest
 START = """
 from pathlib import Path
 from threading import Thread
-from decube.kit.memory import return_free_memory, return_large_blocks, share_one_heap
+from decube.kit.memory import return_large_blocks, settle, share_one_heap
 
 def resident_mib():
     return int(Path("/proc/self/statm").read_text().split()[1]) * 4096 >> 20
@@ -32,7 +32,7 @@ FREE_MEMORY = """
 before = resident_mib()
 used = use_and_free(100_000, 1000)
 assert resident_mib() - before > 90
-return_free_memory()
+settle()
 """
 MEMORY_OF_OTHERS = """
 share_one_heap()
@@ -49,8 +49,7 @@ thread.join()
 def growth_mib(program: str) -> int:
     """Return by how much a program has grown at its end."""
     whole = f"{START}{program}print(resident_mib() - before)"
-    done = subprocess.run([sys.executable, "-c", whole], capture_output=True, text=True, check=True)
-    return int(done.stdout)
+    return int(subprocess.check_output([sys.executable, "-c", whole]))
 
 
 pytestmark = pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="others have no settings")
