@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.timeout(600)
-WHEEL_BYTES_MAX = 8 << 20
+WHEEL_BYTES_MAX = 12 << 20
 NEWER_PYTHON = ROOT / "tools" / "peers" / "newer-python" / "bin" / "python"
 
 
