@@ -19,6 +19,7 @@ PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% too
 DATA_DIR   ?= ./.decube
 
 export UV_PYTHON_DOWNLOADS := never
+export UV_COMPILE_BYTECODE := 1
 
 .PHONY: help up build wheel check test test-slow bench fmt proto peers venv clean rust-test \
   python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 newer-python
@@ -29,7 +30,9 @@ help: ## list these commands
 up: build ## build, and run a server with its data in ./.decube
 	@DECUBE_NODE_DATA_DIR=$(DATA_DIR) $(BIN)/decube up
 
+# With PYTHONDONTWRITEBYTECODE, as in many containers, each process would compile all its modules.
 build: $(VENV)/.built ## build the command .venv/bin/decube
+	@$(BIN)/python -m compileall -q -j 0 src
 
 wheel: $(VENV)/.synced ## build a wheel into dist/
 	@rm -f dist/decube-*.whl
@@ -120,7 +123,7 @@ redis:
 	  rm -rf $$unpacked; }
 
 # Clients of the orchestrator, and the real programs to compare with. Most are conda-forge's builds.
-kubernetes:
+kubernetes: | $(UV)
 	@test -x tools/peers/kubernetes/bin/kubectl || \
 	  micromamba create --yes --quiet --prefix tools/peers/kubernetes --channel conda-forge \
 	    kubernetes-server=1.34.3 kubernetes-client=1.34.3 >/dev/null 2>&1 || \
@@ -146,7 +149,7 @@ newer-python:
 	  echo "newer-python: micromamba cannot install it, so the server is not tested on it"
 
 # Programs that use etcd, for the slow tests. The first are conda-forge's builds.
-programs:
+programs: | $(UV)
 	@test -x tools/peers/programs/bin/traefik || \
 	  micromamba create --yes --quiet --prefix tools/peers/programs --channel conda-forge \
 	    postgresql=18.6 traefik=3.6.12 coredns=1.8.4 vault=1.21.4 >/dev/null 2>&1 || \

@@ -37,12 +37,8 @@ class Member:
 
     def start(self, command: list[str]) -> None:
         """Run the machine's program."""
-        # An installed DeCube has compiled files.
-        environment = {
-            name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"
-        }
         with self.directory.with_suffix(".log").open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     @property
     def pid(self) -> int:
