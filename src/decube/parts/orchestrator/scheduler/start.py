@@ -1,4 +1,4 @@
-"""Starts the scheduler with the first pod. NumPy is imported only then: it takes 20 MB."""
+"""Starts the scheduler with the first node or pod. NumPy is imported only then: it takes 20 MB."""
 
 from __future__ import annotations
 
@@ -12,19 +12,34 @@ from decube.parts.orchestrator.resources.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
+    from decube.objects.cache import Cache
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.resources.selection import View
     from decube.parts.orchestrator.resources.service import Resources
 
 
 async def run_scheduler(resources: Resources, feeds: Feeds, clock: Clock) -> None:
     """Choose nodes for pods until cancelled. Only the leader may run it."""
-    pods = feeds.of(kind_of("v1", "Pod")).cache
-    await pods.wait_until_loaded()
-    if not any(True for _ in pods.entries()):
-        with suppress(Compacted):
-            await anext(pods.watch(pods.revision))
+    found = asyncio.Event()
+    async with asyncio.TaskGroup() as tasks:
+        waiting = [
+            tasks.create_task(_set_at_first(feeds.of(kind_of("v1", kind)).cache, found))
+            for kind in ("Node", "Pod")
+        ]
+        await found.wait()
+        for task in waiting:
+            task.cancel()
     # By a thread, because it takes longer than other tasks should wait.
     await asyncio.to_thread(import_module, "decube.parts.orchestrator.scheduler.running")
     from decube.parts.orchestrator.scheduler.running import Scheduler  # noqa: PLC0415
 
     await Scheduler(resources, feeds, clock).run()
+
+
+async def _set_at_first(cache: Cache[View], found: asyncio.Event) -> None:
+    """Set an event when a cache has an object."""
+    await cache.wait_until_loaded()
+    if not len(cache):
+        with suppress(Compacted):
+            await anext(cache.watch(cache.revision))
+    found.set()
