@@ -59,3 +59,28 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: nothing}
 spec: {}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: fast}
+provisioner: example.com/disks
+parameters: {type: ssd}
+then:
+- {allowVolumeExpansion: true}
+- {parameters: {type: hdd}, provisioner: other, reclaimPolicy: Retain, volumeBindingMode: WaitForFirstConsumer}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: odd}
+reclaimPolicy: Recycle
+volumeBindingMode: Late
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata: {name: disks.example.com}
+spec: {}
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata: {name: odd.example.com}
+spec: {fsGroupPolicy: Odd, volumeLifecycleModes: [Short]}

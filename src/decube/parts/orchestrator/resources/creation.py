@@ -196,6 +196,7 @@ class Creation:
         rules.check_create(item, causes)
         refuse_invalid(kind, item, rules.check_name, causes)
         await self._rule_checks.check(kind, item, None)
+        options.warnings += rules.warnings(item)
         request.item = item
         await self._reviews.check(request)
         return item

@@ -18,7 +18,7 @@ NETWORKING = "/apis/networking.k8s.io/v1"
     ("path", "spec", "annotations"),
     [
         ("/apis/policy/v1/namespaces/default/poddisruptionbudgets", {}, {"by": "me"}),
-        (f"{NETWORKING}/namespaces/default/ingresses", {}, {"by": "me"}),
+        (f"{NETWORKING}/namespaces/default/ingresses", {"rules": [{}]}, {"by": "me"}),
         (f"{NETWORKING}/servicecidrs", {"cidrs": ["10.0.0.0/24"]}, None),
     ],
 )

@@ -10,6 +10,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.resources.admission.accounts import use_account
+from decube.parts.orchestrator.resources.admission.classes import (
+    choose_ingress_class,
+    choose_storage_class,
+)
 from decube.parts.orchestrator.resources.admission.limits import (
     check_claim_limits,
     check_limits,
@@ -20,11 +24,7 @@ from decube.parts.orchestrator.resources.admission.priorities import (
     set_priority,
 )
 from decube.parts.orchestrator.resources.admission.runtimes import use_runtime
-from decube.parts.orchestrator.resources.admission.storage import (
-    choose_storage_class,
-    protect_claim,
-    protect_volume,
-)
+from decube.parts.orchestrator.resources.admission.storage import protect_claim, protect_volume
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -38,6 +38,7 @@ PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
     "pods": (set_usual_resources, use_account, set_priority, use_runtime, check_limits),
     "persistentvolumeclaims": (check_claim_limits, choose_storage_class, protect_claim),
     "persistentvolumes": (protect_volume,),
+    "ingresses.networking.k8s.io": (choose_ingress_class,),
     "priorityclasses.scheduling.k8s.io": (check_priority_class,),
 }
 

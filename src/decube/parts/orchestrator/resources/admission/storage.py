@@ -1,6 +1,4 @@
-"""DefaultStorageClass: a claim that names no class gets the default one.
-
-StorageObjectInUseProtection: claims and volumes get finalizers, which a controller removes.
+"""StorageObjectInUseProtection: claims and volumes get finalizers, which a controller removes.
 
 PersistentVolumeClaimResize: a claim grows only if its class allows that.
 """
@@ -9,9 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.resources.admission.classes import STORAGE_CLASSES
 from decube.parts.orchestrator.resources.errors import forbidden
 from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.provisioning import OLD_CLASS, class_of
+from decube.parts.orchestrator.resources.provisioning import class_of
 from decube.parts.orchestrator.schema.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -23,28 +22,6 @@ CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
 VOLUMES: Final = kind_of("v1", "PersistentVolume")
 CLAIM_FINALIZER: Final = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER: Final = "kubernetes.io/pv-protection"
-_CLASSES: Final = kind_of("storage.k8s.io/v1", "StorageClass")
-_DEFAULTS: Final = (
-    "storageclass.kubernetes.io/is-default-class",
-    "storageclass.beta.kubernetes.io/is-default-class",
-)
-
-
-async def choose_storage_class(claim: Object, known: Known | None) -> None:
-    """Set the newest default class."""
-    spec, annotations = claim["spec"], claim["metadata"].get("annotations", {})
-    if known is None or spec.get("storageClassName") is not None or OLD_CLASS in annotations:
-        return
-    metadata = [
-        one["metadata"]
-        for one in await known.all(_CLASSES)
-        if any(one["metadata"].get("annotations", {}).get(name) == "true" for name in _DEFAULTS)
-    ]
-    if metadata:
-        # The newest first, then by name.
-        metadata.sort(key=lambda one: str(one["name"]))
-        metadata.sort(key=lambda one: str(one["creationTimestamp"]), reverse=True)
-        spec["storageClassName"] = metadata[0]["name"]
 
 
 async def protect_claim(claim: Object, known: Known | None) -> None:
@@ -74,7 +51,7 @@ async def check_growth(request: AdmissionRequest, known: Known | None) -> None:
         text = "Only bound persistent volume claims can be expanded"
         raise forbidden(CLAIMS, request.name, text)
     name = class_of(item)
-    found = await known.get(_CLASSES, "", name) if name else None
+    found = await known.get(STORAGE_CLASSES, "", name) if name else None
     if found is None or not found.get("allowVolumeExpansion"):
         text = (
             "only dynamically provisioned pvc can be resized and the storageclass that provisions "

@@ -15,13 +15,15 @@ from decube.parts.orchestrator.resources.rules.admission.policies import (
     ValidatingPolicies,
 )
 from decube.parts.orchestrator.resources.rules.admission.webhooks import WebhookConfigurations
+from decube.parts.orchestrator.resources.rules.api_services import ApiServices
 from decube.parts.orchestrator.resources.rules.base import DESCRIBED, PLAIN, Data, Rules
 from decube.parts.orchestrator.resources.rules.certificates import CertificateSigningRequests
 from decube.parts.orchestrator.resources.rules.core.endpoint_slices import EndpointSlices
 from decube.parts.orchestrator.resources.rules.core.table import CORE_RULES
+from decube.parts.orchestrator.resources.rules.ingresses import IngressClasses, Ingresses
 from decube.parts.orchestrator.resources.rules.network_policies import NetworkPolicies
 from decube.parts.orchestrator.resources.rules.roles import RoleBindings, Roles
-from decube.parts.orchestrator.resources.rules.storage_classes import StorageClasses
+from decube.parts.orchestrator.resources.rules.storage_classes import CsiDrivers, StorageClasses
 from decube.parts.orchestrator.resources.rules.trust_bundles import ClusterTrustBundles
 from decube.parts.orchestrator.resources.rules.workloads.all import WORKLOADS
 
@@ -32,7 +34,6 @@ if TYPE_CHECKING:
 
 _ROLES: Final = "rbac.authorization.k8s.io"
 _WITHOUT_STATUS: Final = (
-    "csidrivers.storage.k8s.io",
     "csistoragecapacities.storage.k8s.io",
     "leases.coordination.k8s.io",
     "runtimeclasses.node.k8s.io",
@@ -52,11 +53,12 @@ _RULES: Final[Mapping[str, Rules]] = {
     "validatingwebhookconfigurations.admissionregistration.k8s.io": WebhookConfigurations(
         is_mutating=False
     ),
-    "apiservices.apiregistration.k8s.io": DESCRIBED,
+    "apiservices.apiregistration.k8s.io": ApiServices(),
     "certificatesigningrequests.certificates.k8s.io": CertificateSigningRequests(),
     "clustertrustbundles.certificates.k8s.io": ClusterTrustBundles(),
     "flowschemas.flowcontrol.apiserver.k8s.io": DESCRIBED,
-    "ingresses.networking.k8s.io": DESCRIBED,
+    "ingressclasses.networking.k8s.io": IngressClasses(),
+    "ingresses.networking.k8s.io": Ingresses(),
     "networkpolicies.networking.k8s.io": NetworkPolicies(),
     "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": DESCRIBED,
     **dict.fromkeys(_WITHOUT_STATUS, Data()),
@@ -64,6 +66,7 @@ _RULES: Final[Mapping[str, Rules]] = {
     **dict.fromkeys((f"rolebindings.{_ROLES}", f"clusterrolebindings.{_ROLES}"), RoleBindings()),
     "ipaddresses.networking.k8s.io": IPAddresses(),
     "servicecidrs.networking.k8s.io": ServiceCIDRs(),
+    "csidrivers.storage.k8s.io": CsiDrivers(),
     "storageclasses.storage.k8s.io": StorageClasses(),
     "endpointslices.discovery.k8s.io": EndpointSlices(),
 }

@@ -82,6 +82,10 @@ class Rules:
     def check_status(self, item: Object, before: Object, causes: Causes) -> None:
         """Check a change of the status."""
 
+    def warnings(self, item: Object) -> tuple[str, ...]:  # noqa: ARG002
+        """Return what the client of a new object should know."""
+        return ()
+
     def grace_period_s(self, item: Object, wanted_s: int | None) -> int:  # noqa: ARG002
         """Return how long a deleted object stays, so that its agent can stop it."""
         return 0

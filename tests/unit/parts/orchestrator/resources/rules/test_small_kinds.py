@@ -108,5 +108,5 @@ def test_the_name_of_a_role_can_have_colons() -> None:
         "subjects": [{"kind": "User", "name": "mia", "apiGroup": "rbac.authorization.k8s.io"}],
     }
     causes = Causes()
-    rules.check_update({**item, "roleRef": {"name": "admin"}}, item, causes)
+    rules.check_change({**item, "roleRef": {"name": "admin"}}, item, causes)
     assert [cause.field for cause in causes] == ["roleRef"]
