@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -40,6 +41,29 @@ _DNS: Final = {
     },
 }
 """Each node answers at this address itself."""
+_ROLES: Final = "rbac.authorization.k8s.io/v1"
+_DELEGATOR: Final = {
+    "metadata": {"name": "system:auth-delegator"},
+    "rules": [
+        {"verbs": ["create"], "apiGroups": [group], "resources": [resource]}
+        for group, resource in (
+            ("authentication.k8s.io", "tokenreviews"),
+            ("authorization.k8s.io", "subjectaccessreviews"),
+        )
+    ],
+}
+_AUTHENTICATION_READER: Final = {
+    "metadata": {"namespace": "kube-system", "name": "extension-apiserver-authentication-reader"},
+    "rules": [
+        {
+            "verbs": ["get", "list", "watch"],
+            "apiGroups": [""],
+            "resources": ["configmaps"],
+            "resourceNames": ["extension-apiserver-authentication"],
+        }
+    ],
+}
+"""Charts bind both roles to programs that let the API identify their own clients."""
 _log = structlog.get_logger("decube.kubernetes")
 
 
@@ -55,12 +79,19 @@ async def create_first_objects(resources: Resources, store: Store) -> None:
     await _ensure(resources, kind_of("v1", "Service"), _DNS)
 
 
+async def create_usual_roles(resources: Resources) -> None:
+    """Create the roles that charts expect. The start does not wait for them."""
+    await _ensure(resources, kind_of(_ROLES, "ClusterRole"), _DELEGATOR)
+    await _ensure(resources, kind_of(_ROLES, "Role"), _AUTHENTICATION_READER)
+
+
 async def _ensure_range(resources: Resources) -> None:
     """Create the object that shows from which addresses Services get theirs."""
     spec, status = {"cidrs": [str(NETWORK)]}, WriteOptions(subresource="status")
     await _ensure(resources, _RANGES, {"metadata": {"name": _RANGE_NAME}, "spec": spec})
     now = resources.timestamp
-    await resources.update(_RANGES, ("", _RANGE_NAME), lambda item: _ready(item, now), status)
+    with suppress(Refused):  # by a webhook, which also reviews updates that change nothing
+        await resources.update(_RANGES, ("", _RANGE_NAME), lambda item: _ready(item, now), status)
 
 
 def _ready(item: Object, now: str) -> Object:
@@ -78,11 +109,14 @@ def _ready(item: Object, now: str) -> Object:
 
 
 async def _ensure(resources: Resources, kind: ResourceKind, item: Object) -> None:
+    """Create a missing object. A webhook that refuses it must not stop the controllers."""
+    metadata = item["metadata"]
+    with suppress(Refused):
+        await resources.get(kind, metadata.get("namespace", ""), metadata["name"])
+        return
     try:
         await resources.create(kind, item, WriteOptions())
     except Refused as error:
-        if error.reason == "Invalid":
-            name = item["metadata"]["name"]
+        if error.reason != "AlreadyExists":
+            name = metadata["name"]
             _log.warning("cannot create", kind=kind.title, name=name, reason=error.message)
-        elif error.reason != "AlreadyExists":
-            raise

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from tests.support.reviewed_resources import VERSION, opened
 from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.beginning import create_first_objects
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.options import WriteOptions
 from decube.parts.orchestrator.resources.service import Resources
 
 
@@ -22,3 +24,21 @@ async def test_the_range_of_service_addresses_is_shown() -> None:
         assert await resources.get(kind, "", "kubernetes") == first
     assert first["spec"] == {"cidrs": ["10.96.0.0/12"]}
     assert [one["status"] for one in first["status"]["conditions"]] == ["True"]
+
+
+async def test_admission_does_not_keep_a_server_from_leading() -> None:
+    """After a restart, a webhook for Services that was down kept all controllers from running."""
+    rule = {name: ["*"] for name in ("apiGroups", "apiVersions", "operations", "resources")}
+    specs = {
+        "ValidatingAdmissionPolicy": {
+            "matchConstraints": {"resourceRules": [rule]},
+            "validations": [{"expression": "false", "reason": "Forbidden"}],
+        },
+        "ValidatingAdmissionPolicyBinding": {"policyName": "none", "validationActions": ["Deny"]},
+    }
+    async with opened() as resources, embedded() as store:
+        await create_first_objects(resources, store)
+        for kind, spec in specs.items():
+            item = {"metadata": {"name": "none"}, "spec": spec}
+            await resources.create(kind_of(VERSION, kind), item, WriteOptions())
+        await create_first_objects(resources, store)
