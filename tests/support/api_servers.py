@@ -220,10 +220,13 @@ class OwnApi:
         default: Mapping[str, Any] = {"metadata": {"name": "default"}}
         await self.resources.create(kind_of("v1", "Namespace"), dict(default), WriteOptions())
 
-    async def watch(self, path: str) -> AsyncGenerator[bytes]:
+    async def watch(
+        self, path: str, query: str = "watch=1", accept: str = ""
+    ) -> AsyncGenerator[bytes]:
         """Begin a watch and return its lines."""
-        scope = {"raw_path": path.encode(), "query_string": b"watch=1", "method": "GET"}
-        incoming = Incoming({**scope, "headers": [], "client": ("127.0.0.1", 1)}, _nothing)
+        scope = {"raw_path": path.encode(), "query_string": query.encode(), "method": "GET"}
+        headers = [(b"accept", accept.encode())]
+        incoming = Incoming({**scope, "headers": headers, "client": ("127.0.0.1", 1)}, _nothing)
         found = await self._routes.answer(incoming)
         assert isinstance(found, Pieces)
         return found.content

@@ -118,7 +118,7 @@ class AccountTokens:
         return User(
             name=claims["sub"],
             uid=account["uid"],
-            groups=_groups(namespace),
+            groups=groups_of_account(namespace),
             method="jwt",
             credential=claims["jti"],
             expires_at_s=end_s,
@@ -135,7 +135,7 @@ class AccountTokens:
         uid = claims[f"{_OLD}service-account.uid"]
         account = {"name": claims[f"{_OLD}service-account.name"], "uid": uid}
         await self._check(ACCOUNTS, namespace, account)
-        groups = _groups(namespace)
+        groups = groups_of_account(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
     async def _check(self, kind: ResourceKind, namespace: str, wanted: dict[str, str]) -> None:
@@ -164,5 +164,6 @@ def user_name(namespace: str, name: str) -> str:
     return f"system:serviceaccount:{namespace}:{name}"
 
 
-def _groups(namespace: str) -> tuple[str, ...]:
+def groups_of_account(namespace: str) -> tuple[str, ...]:
+    """Return the groups of the service accounts of a namespace."""
     return groups_of_user(("system:serviceaccounts", f"system:serviceaccounts:{namespace}"))

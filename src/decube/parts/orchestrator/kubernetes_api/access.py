@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.guard import Presented
 from decube.access.permissions import Attributes, Permission
-from decube.access.users import OWNER, User, groups_of_user
+from decube.access.users import OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
-from decube.parts.orchestrator.resources.errors import Refused, forbidden
+from decube.parts.orchestrator.kubernetes_api.impersonation import HEADERS, impersonated
+from decube.parts.orchestrator.resources.errors import Refused, denial, forbidden
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.serving.rest.clients import address_of, certificate_of, is_owner
 
@@ -33,6 +35,7 @@ _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
+_ONE_NAME: Final = re.compile(r"metadata\.name==?([^=]+)")
 
 
 class Access:
@@ -52,8 +55,7 @@ class Access:
             user = OWNER if is_owner(scope) else await self._user_of(presented)
         except Unauthenticated as error:
             raise Refused("Unauthorized", error.message) from error
-        name = request.header(b"impersonate-user")
-        return self._impersonated(user, name, request) if name else user
+        return impersonated(self._guard, user, request) if request.has_any(HEADERS) else user
 
     async def _user_of(self, presented: Presented) -> User:
         """Return the service account or another user. Raises `Unauthenticated`."""
@@ -65,40 +67,21 @@ class Access:
         found = self._guard.authenticate(presented)
         return found if isinstance(found, User) else await found
 
-    def _impersonated(self, user: User, name: str, request: Incoming) -> User:
-        """Return the user for whom another one acts. Raises `Refused`."""
-        groups = request.headers(b"impersonate-group")
-        for resource, wanted in (("users", name), *(("groups", group) for group in groups)):
-            try:
-                permission = Permission("impersonate", resource, "")
-                self._guard.check(user, Attributes(permission, name=wanted))
-            except (Denied, Unauthenticated) as error:
-                text = (
-                    f'{resource} "{wanted}" is forbidden: User "{user.name}" cannot impersonate '
-                    f'resource "{resource}" in API group "" at the cluster scope'
-                )
-                raise Refused("Forbidden", text) from error
-        return User(name=name, groups=groups_of_user(groups), method=user.method)
-
     def check(self, user: User, target: Target, query: Mapping[str, str] | None = None) -> None:
         """Check a request for objects. Raises `Refused`."""
         kind = target.kind
         if self._nodes.allows(user, target, query or {}):
             return
         part = f"/{target.subresource}" if target.subresource else ""
-        resource = f"{kind.resource}{part}"
-        permission = Permission(cast("Verb", target.verb), resource, kind.group)
+        permission = Permission(cast("Verb", target.verb), f"{kind.resource}{part}", kind.group)
+        name = target.name or _selected_name(target, query)
+        # A namespace is in itself, so its own roles can allow to read it.
+        namespace = target.name if kind.title == "namespaces" else target.namespace
+        action = Attributes(permission, namespace, name)
         try:
-            self._guard.check(user, Attributes(permission, target.namespace, target.name))
+            self._guard.check(user, action)
         except (Denied, Unauthenticated) as error:
-            where = " at the cluster scope"
-            if target.namespace:
-                where = f' in the namespace "{target.namespace}"'
-            text = (
-                f'User "{user.name}" cannot {target.verb} resource "{resource}" in API group '
-                f'"{kind.group}"{where}'
-            )
-            raise forbidden(kind, target.name, text) from error
+            raise forbidden(kind, name, denial(user.name, action)) from error
 
     def check_approval(self, user: User, request: Object) -> None:
         """Check that a user may approve requests to this signer. Raises `Refused`."""
@@ -121,3 +104,14 @@ class Access:
         except (Denied, Unauthenticated) as error:
             text = f'forbidden: User "{user.name}" cannot {verb} path "{path}"'
             raise Refused("Forbidden", text) from error
+
+
+def _selected_name(target: Target, query: Mapping[str, str] | None) -> str:
+    """Return the name of the only object that a list or watch can have, "" if there is none."""
+    if not query or target.verb not in ("list", "watch"):
+        return ""
+    selector = query.get("fieldSelector", "")
+    if "\\" in selector:
+        return ""  # an escaped comma does not end a term
+    terms = map(_ONE_NAME.fullmatch, selector.split(","))
+    return next((found[1] for found in terms if found), "")

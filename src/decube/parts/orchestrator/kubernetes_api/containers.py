@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import parse_qsl
 
 from decube.access.users import ADMINISTRATORS
 from decube.parts.orchestrator.identity.node_certificates import NODE_PREFIX
 from decube.parts.orchestrator.kubernetes_api.answers import Pieces, Stream
 from decube.parts.orchestrator.kubernetes_api.links import Links, pass_on
-from decube.parts.orchestrator.kubernetes_api.proxying import Proxy
+from decube.parts.orchestrator.kubernetes_api.proxying import Proxy, proxied_path
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.options import WriteOptions
 from decube.parts.orchestrator.resources.simulated import is_simulated
 
 if TYPE_CHECKING:
@@ -36,6 +38,7 @@ _PASSED: Final = (
     "x-stream-protocol-version",
 )
 """The headers that decide how client and runtime talk."""
+_STREAMS: Final = ("stdin", "stdout", "stderr", "tty")
 _PULL_FAILURES: Final = {
     "ErrImagePull": "image can't be pulled",
     "ImagePullBackOff": "trying and failing to pull image",
@@ -53,6 +56,10 @@ class Containers:
 
     async def answer(self, target: Target, request: Incoming) -> Stream:
         """Answer a client. Raises `Refused`."""
+        if target.subresource != "log":
+            client = WriteOptions(user=request.user, subresource=target.subresource)
+            sent = _options_of(target, request)
+            await self._resources.review_connection(target.kind, target.place, sent, client)
         if target.subresource == "proxy":
             return await self._proxy.answer(target, request)
         pod = await self._resources.get(target.kind, *target.place)
@@ -106,6 +113,24 @@ class Containers:
         if (request.method, kind) == ("POST", "links"):
             return Stream(partial(self._links.serve, link_id))
         raise Refused("NotFound", "the server could not find the requested resource")
+
+
+def _options_of(target: Target, request: Incoming) -> Object:
+    """Return the parameters of a connection as webhooks and policies get them."""
+    query = request.query
+    options: Object = {name: True for name in _STREAMS if query.flag(name)}
+    if target.subresource == "proxy":
+        options = {"path": proxied_path(request)}
+    elif query.get("container"):
+        options["container"] = query["container"]
+    if target.subresource == "exec":
+        pairs = parse_qsl(request.scope["query_string"].decode("latin-1"), keep_blank_values=True)
+        options["command"] = [value for name, value in pairs if name == "command"]
+    return {
+        "kind": target.kind.subresources[target.subresource].kind,
+        "apiVersion": "v1",
+        **options,
+    }
 
 
 def _container_of(pod: Object, target: Target, request: Incoming) -> str:

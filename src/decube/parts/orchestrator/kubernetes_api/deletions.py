@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, Pieces, json_answer
 from decube.parts.orchestrator.kubernetes_api.lists import list_answer
+from decube.parts.orchestrator.kubernetes_api.parameters import check_delete_options
 from decube.parts.orchestrator.kubernetes_api.reading import list_query
 from decube.parts.orchestrator.kubernetes_api.writing import is_dry_run
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
@@ -22,6 +23,25 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions
     from decube.parts.orchestrator.resources.service import Resources
     from decube.store.protocol import Store
+
+_RETURNED: Final = frozenset(
+    {
+        "csidrivers.storage.k8s.io",
+        "csinodes.storage.k8s.io",
+        "namespaces",
+        "persistentvolumeclaims",
+        "persistentvolumes",
+        "pods",
+        "podtemplates",
+        "resourcequotas",
+        "serviceaccounts",
+        "services",
+        "storageclasses.storage.k8s.io",
+        "volumeattachments.storage.k8s.io",
+        "volumeattributesclasses.storage.k8s.io",
+    }
+)
+"""The kinds whose deletion returns the object, which clients with strict types expect."""
 
 
 class Deletions:
@@ -41,7 +61,7 @@ class Deletions:
             return await self._delete_all(target, request, options, client)
         kind = target.kind
         item, is_gone = await self._resources.delete(kind, *target.place, options, client)
-        if not is_gone or target.kind.resource == "pods":
+        if not is_gone or kind.title in _RETURNED:
             return json_answer(item)
         details = {
             "name": target.name,
@@ -89,6 +109,9 @@ def _options(query: Query, body: Body) -> DeleteOptions:
     if "gracePeriodSeconds" in query:
         options.grace_period_seconds = query.number("gracePeriodSeconds")
     options.propagation_policy = query.get("propagationPolicy", options.propagation_policy)
+    if "orphanDependents" in query:
+        options.orphan_dependents = query.flag("orphanDependents")
+    check_delete_options(options)
     if query.get("dryRun"):
         options.dry_run.append(query["dryRun"])
     is_dry_run(options.dry_run)

@@ -61,6 +61,10 @@ class Incoming:
         value: bytes = self._fields.get(name, b"")
         return value.decode("latin-1")
 
+    def has_any(self, names: frozenset[bytes]) -> bool:
+        """Return whether the request has one of these header fields."""
+        return not names.isdisjoint(self._fields)
+
     def headers(self, name: bytes) -> list[str]:
         """Return all values of a header field."""
         return [value.decode("latin-1") for field, value in self.scope["headers"] if field == name]

@@ -86,8 +86,7 @@ class Proxy:
             "container": "",
             "query": request.scope["query_string"].decode("latin-1"),
             "headers": {**headers, "content-length": [str(len(body))]},
-            # /api/v1/namespaces/NAMESPACE/KIND/NAME/proxy/PATH
-            "path": "/" + "".join(request.path.split("/", 8)[8:]),
+            "path": proxied_path(request),
             "port": port,
             "is_secure": place.scheme == "https",
         }
@@ -112,14 +111,19 @@ class Proxy:
             for port in subset.get("ports") or ()
             if port.get("name", "") == wanted
             for one in subset.get("addresses") or ()
-            if one.get("targetRef", {}).get("kind") == "Pod"
+            if _is_pod_in(one.get("targetRef", {}), namespace)
         ]
         if not found:
             text = f'no endpoints available for service "{place.name}"'
             raise Refused("ServiceUnavailable", text)
         reference, number = choice(found)  # noqa: S311 - guards no secret
-        pod = await self._resources.get(_PODS, reference["namespace"], reference["name"])
+        pod = await self._resources.get(_PODS, namespace, reference["name"])
         return pod, number
+
+
+def proxied_path(request: Incoming) -> str:
+    """Return the end of `/api/v1/namespaces/NAMESPACE/KIND/NAME/proxy/PATH`."""
+    return "/" + "".join(request.path.split("/", 8)[8:])
 
 
 def _place_of(name: str) -> _Place:
@@ -132,6 +136,12 @@ def _place_of(name: str) -> _Place:
         case [("" | "http" | "https") as scheme, only, port]:
             return _Place(scheme or "http", only, port)
     raise bad_request(f'invalid request "{name}": write it like https:name:port')
+
+
+def _is_pod_in(reference: Object, namespace: str) -> bool:
+    """Return whether an endpoint is a pod. Users write endpoints, and could name any namespace."""
+    is_pod = reference.get("kind") == "Pod" and "name" in reference
+    return is_pod and reference.get("namespace", namespace) == namespace
 
 
 def _first_port(pod: Object) -> str:

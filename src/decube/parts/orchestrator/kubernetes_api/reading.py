@@ -10,6 +10,7 @@ from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, Pieces, json_answer
 from decube.parts.orchestrator.kubernetes_api.limits import Limit
 from decube.parts.orchestrator.kubernetes_api.lists import list_answer
+from decube.parts.orchestrator.kubernetes_api.parameters import check_list_options
 from decube.parts.orchestrator.kubernetes_api.tables.answers import partial, table_json
 from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.listing import ListQuery
@@ -77,6 +78,7 @@ class Reads:
 
     async def list(self, target: Target, request: Incoming) -> Answer | Pieces:
         """Answer with a list of objects. Raises `Refused`."""
+        check_list_options(request.query, is_watch=False)
         request.at_end.enter_context(self._lists.running(request.user_name))
         query = list_query(target, request.query)
         listing = listing_of(self._store_of(target), self._feeds.of(target.kind), query)
@@ -87,6 +89,7 @@ class Reads:
 
         As in Kubernetes, a revision that is too old is an event, not a refusal.
         """
+        check_list_options(request.query, is_watch=True)
         request.at_end.enter_context(self._watches.running(request.user_name))
         query = request.query
         ends_s = self._clock.monotonic_s() + (query.number("timeoutSeconds") or _WATCH_S)
@@ -97,7 +100,8 @@ class Reads:
             listing = listing_of(self._store_of(target), feed, list_query(target, query, limit=0))
             rows = await listing.next()
             seen = listing.revision
-            present = lines.present(listing, rows)
+            is_wanted = query.flag("sendInitialEvents") or "sendInitialEvents" not in query
+            present = lines.present(listing, rows) if is_wanted else None
         try:
             subscription = await feed.open(target.namespace, lines.selection, seen)
         except Refused as error:
@@ -203,7 +207,14 @@ class _Lines:
         if is_initial_end:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
         kind = self._target.kind
-        item = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
+        item: Any = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
+        if self._form == "PartialObjectMetadata":
+            item = partial(item)
+        elif self._form == "Table":
+            # Typed clients know no annotations of tables, so an empty row has them too.
+            rows = [{"cells": [], "object": partial(item)}] if is_initial_end else []
+            item = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
+            item |= {"columnDefinitions": None, "rows": rows}
         return msgspec.json.encode({"type": "BOOKMARK", "object": item}) + b"\n"
 
     def error(self, error: Refused) -> bytes:

@@ -71,6 +71,8 @@ def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Tar
     else:
         return None
     namespace = ""
+    if rest[0] == "watch" and len(rest) > 1:
+        rest, query = rest[1:], Query(watch="true")  # the old form of a watch
     if rest[0] == _NAMESPACES and len(rest) > 2 and _is_scope(catalogue, group, version, rest[2]):  # noqa: PLR2004
         namespace, rest = rest[1], rest[2:]
     kind = catalogue.find(group, version, rest[0])

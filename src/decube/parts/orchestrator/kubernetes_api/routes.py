@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.access.authorization.types import GROUP as ROLES
+from decube.access.users import ADMINISTRATORS
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.identity.account_tokens import AccountTokens
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
@@ -23,6 +26,7 @@ from decube.parts.orchestrator.kubernetes_api.containers import Containers
 from decube.parts.orchestrator.kubernetes_api.deletions import Deletions
 from decube.parts.orchestrator.kubernetes_api.discovery import Discovery
 from decube.parts.orchestrator.kubernetes_api.evictions import Evictions
+from decube.parts.orchestrator.kubernetes_api.grants import Grants
 from decube.parts.orchestrator.kubernetes_api.joining import ROOT as JOINING
 from decube.parts.orchestrator.kubernetes_api.joining import Joining
 from decube.parts.orchestrator.kubernetes_api.limits import LIMITS
@@ -72,6 +76,8 @@ _READY: Final = "/readyz"
 _HEALTH: Final = ("/healthz", "/livez", _READY)
 _TEXT: Final = b"text/plain; charset=utf-8"
 _CREATED, _NOT_READY = 201, 500
+_SESSIONS: Final = ("attach", "exec", "portforward")
+"""A WebSocket begins with GET, but the permission to read does not allow these."""
 _DEPRECATED: Final = {
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
 }
@@ -105,6 +111,7 @@ class Routes:
         self._token_key = token_key
         self._token_requests = TokenRequests(token_key, known, clock, RandomIds())
         self._access = Access(guard, accounts, NodeAccess(feeds))
+        self._grants = Grants(guard, resources, known)
         self._joining = Joining(self._access, certificates, resources, known, clock)
         self._reviews = Reviews(guard, accounts)
         self._discovery = Discovery(feeds.catalogue)
@@ -135,7 +142,7 @@ class Routes:
         request.target = target
         self._access.check(user, target, request.query)
         if target.subresource in OF_AGENTS:
-            return await self._containers.answer(target, request)
+            return await self._connect(target, request, user)
         if is_about_usage(target):
             return await self._metrics.answer(target, request)
         if not is_review(target):
@@ -157,11 +164,18 @@ class Routes:
             return await self._containers.serve_agent(user, request)
         return await self._joining.answer(request)
 
+    async def _connect(self, target: Target, request: Incoming, user: User) -> Stream:
+        if target.verb == "get" and target.subresource in _SESSIONS:
+            self._access.check(user, target._replace(verb="create"))
+        return await self._containers.answer(target, request)
+
     async def _write(self, target: Target, request: Incoming, user: User) -> Answer | Pieces:
         content, content_type = await request.body(), request.header(b"content-type")
         options = write_options(target, request.query, request.header(b"user-agent"))
         options.user = user
         options.check_create = lambda: self._access.check(user, target._replace(verb="create"))
+        if target.kind.group == ROLES and ADMINISTRATORS not in user.groups:
+            options.check_grant = partial(self._grants.check, user)
         if target.subresource == "approval":
             stored = await self._resources.get(target.kind, *target.place)
             self._access.check_approval(user, stored)

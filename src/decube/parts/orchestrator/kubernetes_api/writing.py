@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, json_answer, with_warnings
 from decube.parts.orchestrator.kubernetes_api.bodies import APPLY, read_body
-from decube.parts.orchestrator.kubernetes_api.managers import check_patch_options, manager_of
+from decube.parts.orchestrator.kubernetes_api.parameters import check_patch_options, manager_of
 from decube.parts.orchestrator.resources.applying import apply
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 from decube.parts.orchestrator.resources.metadata import place

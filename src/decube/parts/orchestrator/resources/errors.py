@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 if TYPE_CHECKING:
+    from decube.access.permissions import Attributes
     from decube.parts.orchestrator.resources.causes import Causes
     from decube.parts.orchestrator.resources.kinds import ResourceKind
 
@@ -128,6 +129,16 @@ def forbidden(kind: ResourceKind, name: str, reason: str) -> Refused:
     """Return the refusal by a rule that is not about the object alone."""
     named = f'{kind.title} "{name}"' if name else kind.title
     return Refused("Forbidden", f"{named} is forbidden: {reason}", **_about(kind, name))
+
+
+def denial(user: str, action: Attributes) -> str:
+    """Return the text that a user may not do something."""
+    wanted = action.permission
+    where = f'in the namespace "{action.namespace}"' if action.namespace else "at the cluster scope"
+    return (
+        f'User "{user}" cannot {wanted.verb} resource "{wanted.resource}" in API group '
+        f'"{wanted.group}" {where}'
+    )
 
 
 def bad_request(message: str) -> Refused:

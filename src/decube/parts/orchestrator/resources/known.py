@@ -6,6 +6,7 @@ the store, because it can be new. A list has at least what this server wrote bef
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.resources.custom.conversion import Converter
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 _LISTS_MAX: Final = 10_000
 _LOOK_S: Final = 0.05
+_KEY: Final = attrgetter("key")
 
 
 class Known:
@@ -61,6 +63,21 @@ class Known:
             return entry.row
         found = await self._store.range(RangeRequest(range=KeyRange(key)))
         return found.kvs[0] if found.kvs else None
+
+    async def current_row(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
+        """Return a row like `row`, with at least what this server wrote before."""
+        cache = self._feeds.of(kind).cache
+        if not self._is_current(kind, cache):
+            await self._wait_until_current(kind, cache)
+        return await self.row(kind, namespace, name)
+
+    async def some(self, kind: ResourceKind, namespace: str, count_max: int) -> list[Object]:
+        """Return the first objects of a built-in kind in a namespace. Nothing is remembered."""
+        cache = self._feeds.of(kind).cache
+        if not self._is_current(kind, cache):
+            await self._wait_until_current(kind, cache)
+        rows = sorted((one.row for one in cache.select("namespace", namespace)), key=_KEY)
+        return [decode(kind, row.value, row.mod_revision) for row in rows[:count_max]]
 
     async def get(
         self, kind: ResourceKind, namespace: str, name: str, *, wait_s: float = 0.0
@@ -119,7 +136,7 @@ class Known:
         changes, found = self._lists.get(place, (-1, []))
         if changes != cache.changes:
             entries = cache.select("namespace", namespace) if namespace else cache.entries()
-            stored = sorted((entry.row for entry in entries), key=lambda row: row.key)
+            stored = sorted((entry.row for entry in entries), key=_KEY)
             rows = await rows_in_version(kind, stored, self.converter)
             found = [decode(kind, row.value, row.mod_revision) for row in rows]
             if len(self._lists) >= _LISTS_MAX:

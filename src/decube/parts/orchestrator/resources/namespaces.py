@@ -41,12 +41,17 @@ class Namespaces:
                 raise not_found(namespaces, name)
             row = found.kvs[0]
             if decode(namespaces, row.value, 0)["metadata"].get("deletionTimestamp"):
-                raise forbidden(
+                refused = forbidden(
                     kind,
                     metadata["name"],
                     f"unable to create new content in namespace {name} because it is being "
                     "terminated",
                 )
+                # Controllers stop trying when they see this cause.
+                text = f"namespace {name} is being terminated"
+                cause = {"reason": "NamespaceTerminating", "field": "metadata.namespace"}
+                refused.details["causes"] = [{**cause, "message": text}]
+                raise refused
             if len(self._open) >= _KNOWN_MAX:
                 self._open.clear()
             self._open[name] = row.mod_revision

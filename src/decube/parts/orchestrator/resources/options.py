@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Literal
 
 import msgspec
@@ -19,7 +19,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     `faults` has what is wrong with its text, and counts like unknown fields.
     `subresource` is the part of the object that is written. `is_applied`: the object has its
     managed fields already. `is_forced`: an apply takes fields from other managers. `check_create`
-    raises `Refused` if an apply must not create the object.
+    raises `Refused` if an apply must not create the object, and `check_grant` if the user must not
+    write this role or binding in place of the stored one.
     """
 
     user: User | None = None
@@ -30,6 +31,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     is_applied: bool = False
     is_forced: bool = False
     check_create: Callable[[], None] = lambda: None
+    check_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = None
     warnings: list[str] = msgspec.field(default_factory=list)
     faults: list[str] = msgspec.field(default_factory=list)
 

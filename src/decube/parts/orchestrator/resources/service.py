@@ -23,6 +23,7 @@ from decube.parts.orchestrator.resources.custom.rule_process import RuleProcess
 from decube.parts.orchestrator.resources.deletion import Deletion, is_finished
 from decube.parts.orchestrator.resources.errors import (
     conflict,
+    forbidden,
     not_found,
 )
 from decube.parts.orchestrator.resources.expiry import Expiry
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue, Operation, Revision
 
 _ATTEMPTS_MAX: Final = 8
+_PERMANENT: Final = ("default", "kube-public", "kube-system")
 _SERVER: Final = WriteOptions()
 
 
@@ -213,6 +215,8 @@ class Resources:
         async def review(item: Object) -> None:
             if client is None:
                 return
+            if kind.title == "namespaces" and name in _PERMANENT and client.user is not None:
+                raise forbidden(kind, name, "this namespace may not be deleted")
             request = AdmissionRequest(
                 kind=kind,
                 operation="DELETE",
@@ -231,6 +235,21 @@ class Resources:
         await self._reviews.check(
             AdmissionRequest(kind=kind, operation="CREATE", item=sent, old=None, client=client)
         )
+
+    async def review_connection(
+        self, kind: ResourceKind, place: tuple[str, str], sent: Object, client: WriteOptions
+    ) -> None:
+        """Review the options of `exec`, `attach`, port-forward or a proxy. Raises `Refused`."""
+        request = AdmissionRequest(
+            kind=kind,
+            operation="CONNECT",
+            item=sent,
+            old=None,
+            client=client,
+            connected={"namespace": place[0], "name": place[1]},
+        )
+        await self._reviews.change(request)
+        await self._reviews.check(request)
 
     async def change_many(
         self, kind: ResourceKind, updates: Sequence[Update], *, together: bool = False

@@ -53,8 +53,9 @@ class Match:
     def _has_labels(self, request: AdmissionRequest) -> bool:
         """Return whether the new or the old object is selected."""
         return not self._objects.requirements or any(
-            item is not None and self._objects.matches(item["metadata"].get("labels") or {})
+            self._objects.matches(item["metadata"].get("labels") or {})
             for item in (request.item, request.old)
+            if item is not None and "metadata" in item
         )
 
     async def _is_in_namespace(self, request: AdmissionRequest, known: Known) -> bool:

@@ -10,7 +10,7 @@ from decube.access.users import AUTHENTICATED, User
 from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
 from decube.parts.orchestrator.resources.options import WriteOptions
 
-Operation = Literal["CREATE", "UPDATE", "DELETE"]
+Operation = Literal["CREATE", "UPDATE", "DELETE", "CONNECT"]
 SERVER: Final = User(
     name="system:kube-controller-manager", groups=(AUTHENTICATED,), method="certificate"
 )
@@ -21,7 +21,8 @@ class AdmissionRequest(msgspec.Struct, kw_only=True):
     """A change that is not stored yet.
 
     `item` is the new state, None for a deletion; `old` is the stored one, None for a new object.
-    `details` are the options of a deletion.
+    `details` are the options of a deletion. The `item` of a connection has its options, and
+    `connected` the namespace and name of its object.
     """
 
     kind: ResourceKind
@@ -30,6 +31,7 @@ class AdmissionRequest(msgspec.Struct, kw_only=True):
     old: Object | None
     client: WriteOptions
     details: Object = {}
+    connected: Object | None = None
 
     @property
     def name(self) -> str:
@@ -45,7 +47,7 @@ class AdmissionRequest(msgspec.Struct, kw_only=True):
 
     @property
     def _metadata(self) -> Object:
-        found: Object = (self.item or self.old or {"metadata": {}})["metadata"]
+        found: Object = self.connected or (self.item or self.old or {"metadata": {}})["metadata"]
         return found
 
     def content(self, uid: str, kind: ResourceKind) -> Object:
@@ -74,7 +76,7 @@ class AdmissionRequest(msgspec.Struct, kw_only=True):
             "object": self.item if kind is own else in_version(self.item, kind),
             "oldObject": in_version(self.old, kind),
             "dryRun": self.client.is_dry_run,
-            "options": self._options(),
+            "options": None if self.connected else self._options(),
         }  # fmt: skip
         return {name: value for name, value in content.items() if value != ""}
 

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.resources.admission.parts import (
     use_part,
 )
 from decube.parts.orchestrator.resources.admission.plugins import admit
+from decube.parts.orchestrator.resources.admission.pod_security import SECURED, check_pod_security
 from decube.parts.orchestrator.resources.admission.policies.mutating import MutatingPolicies
 from decube.parts.orchestrator.resources.admission.policies.validating import ValidatingPolicies
 from decube.parts.orchestrator.resources.admission.reinvocation import Again
@@ -116,7 +117,11 @@ class Reviews:
     async def check(self, request: AdmissionRequest) -> None:
         """Check a request that is valid otherwise. Raises `Refused`."""
         check_node(request)
+        if request.client.check_grant is not None and request.item is not None:
+            await request.client.check_grant(request.item, request.old)
         await check_growth(request, self._known)
+        if request.kind.title in SECURED and self._known is not None:
+            await check_pod_security(request, self._known)
         if self._webhooks is None or self._policies is None or not await self._is_seen(request):
             return
         part = request_about_part(request)
