@@ -3,25 +3,29 @@
 from __future__ import annotations
 
 from functools import cache, lru_cache
-from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import urlsplit
 
 import re2
 from cel_expr_python import cel
-from cel_expr_python.ext import ext_optional, ext_strings
+from cel_expr_python.ext import ext_lists, ext_optional, ext_strings
+
+from decube.parts.orchestrator.resources.custom import rule_library
+from decube.parts.orchestrator.resources.custom.rule_library import (
+    ANY,
+    BOOL,
+    INT,
+    LIST,
+    MAP,
+    TEXT,
+    function,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from google.protobuf.descriptor_pool import DescriptorPool
 
 _EXPRESSIONS_MAX: Final = 4096
 REQUEST: Final = ("object", "oldObject", "request", "params", "namespaceObject", "variables")
 """The variables of expressions about a request."""
-_ANY, _BOOL, _INT, _TEXT = cel.Type.DYN, cel.Type.BOOL, cel.Type.INT, cel.Type.STRING
-_LIST: Final = cel.Type.List(_ANY)
-_MAP: Final = cel.Type.Map(_TEXT, _ANY)
 
 
 @lru_cache(_EXPRESSIONS_MAX)
@@ -38,10 +42,10 @@ def compiled(
 @cache
 def _environment(variables: tuple[str, ...], *, has_types: bool) -> cel.Env:
     types = (
-        _function(name, cel.Type.AbstractType(name), dict, _MAP, is_member=False)
+        function(name, cel.Type.AbstractType(name), dict, MAP, is_member=False)
         for name in ("Object", "JSONPatch")
     )
-    return environment(dict.fromkeys(variables, _ANY), *(types if has_types else ()))
+    return environment(dict.fromkeys(variables, ANY), *(types if has_types else ()))
 
 
 def environment(
@@ -50,41 +54,29 @@ def environment(
     descriptor_pool: DescriptorPool | None = None,
 ) -> cel.Env:
     """Return a compiler for expressions with these variables, and with further functions."""
+    own = [
+        function("isSorted", BOOL, lambda items: list(items) == sorted(items), LIST),
+        function("sum", ANY, sum, LIST),
+        function("min", ANY, min, LIST),
+        function("max", ANY, max, LIST),
+        function("find", TEXT, _find, TEXT, TEXT),
+        function("findAll", LIST, _find_all, TEXT, TEXT),
+        function("indexOf", INT, _index, LIST, ANY),
+        function("lastIndexOf", INT, _last_index, LIST, ANY),
+        function("sets.contains", BOOL, _contains, LIST, LIST, is_member=False),
+        function("sets.equivalent", BOOL, _is_equivalent, LIST, LIST, is_member=False),
+        function("sets.intersects", BOOL, _intersects, LIST, LIST, is_member=False),
+        function("jsonpatch.escapeKey", TEXT, _escape_key, TEXT, is_member=False),
+        *rule_library.functions(),
+    ]
+    # Only an extension can add overloads to the functions of other ones.
+    extensions = [ext_strings.ExtStrings(), ext_optional.ExtOptional(), ext_lists.ExtLists()]
     return cel.NewEnv(
         descriptor_pool=descriptor_pool,
         variables=variables,
-        extensions=[ext_strings.ExtStrings(), ext_optional.ExtOptional()],
-        functions=[
-            _function("isSorted", _BOOL, lambda items: list(items) == sorted(items), _LIST),
-            _function("sum", _ANY, sum, _LIST),
-            _function("min", _ANY, min, _LIST),
-            _function("max", _ANY, max, _LIST),
-            _function("find", _TEXT, _find, _TEXT, _TEXT),
-            _function("isURL", _BOOL, _is_url, _TEXT, is_member=False),
-            _function("isIP", _BOOL, _reads(ip_address), _TEXT, is_member=False),
-            _function("isCIDR", _BOOL, _reads(ip_network), _TEXT, is_member=False),
-            _function("jsonpatch.escapeKey", _TEXT, _escape_key, _TEXT, is_member=False),
-            *functions,
-        ],
+        extensions=[*extensions, cel.CelExtension("kubernetes", functions=own)],
+        functions=list(functions),
     )
-
-
-def _function(
-    name: str,
-    answer: cel.Type,
-    body: Callable[..., Any],
-    *parameters: cel.Type,
-    is_member: bool = True,
-) -> cel.FunctionDecl:
-    """Return a function of Kubernetes that CEL itself does not have."""
-    overload = cel.Overload(
-        f"kubernetes_{name}",
-        return_type=answer,
-        parameters=list(parameters),
-        is_member=is_member,
-        impl=body,
-    )
-    return cel.FunctionDecl(name, [overload])
 
 
 def _find(text: str, pattern: str) -> str:
@@ -92,21 +84,29 @@ def _find(text: str, pattern: str) -> str:
     return found.group() if found else ""
 
 
-def _is_url(text: str) -> bool:
-    found = urlsplit(text)
-    return bool(found.scheme and found.netloc) or text.startswith("/")
+def _index(items: list[Any], wanted: object) -> int:
+    return next((place for place, one in enumerate(items) if one == wanted), -1)
+
+
+def _last_index(items: list[Any], wanted: object) -> int:
+    return max((place for place, one in enumerate(items) if one == wanted), default=-1)
+
+
+def _contains(items: list[Any], others: list[Any]) -> bool:
+    return all(one in items for one in others)
+
+
+def _is_equivalent(items: list[Any], others: list[Any]) -> bool:
+    return _contains(items, others) and _contains(others, items)
+
+
+def _intersects(items: list[Any], others: list[Any]) -> bool:
+    return any(one in items for one in others)
+
+
+def _find_all(text: str, pattern: str) -> list[str]:
+    return [found.group() for found in re2.finditer(pattern, text)]
 
 
 def _escape_key(key: str) -> str:
     return key.replace("~", "~0").replace("/", "~1")
-
-
-def _reads(reader: Callable[[str], object]) -> Callable[[str], bool]:
-    def check(text: str) -> bool:
-        try:
-            reader(text)
-        except ValueError:
-            return False
-        return True
-
-    return check

@@ -81,7 +81,7 @@ async def test_a_binding_can_warn_instead() -> None:
 
 
 async def test_expressions_that_the_library_does_not_know_are_refused() -> None:
-    spec = {"validations": [{"expression": "quantity(object.data.a).isGreaterThan(params.b)"}]}
+    spec = {"validations": [{"expression": "authorizer.path('/').check('get').allowed()"}]}
     async with opened() as resources:
-        with pytest.raises(Refused, match="undeclared reference to 'quantity'"):
+        with pytest.raises(Refused, match="undeclared reference to 'authorizer'"):
             await configure(resources, spec)
