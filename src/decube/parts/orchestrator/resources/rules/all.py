@@ -23,6 +23,7 @@ from decube.parts.orchestrator.resources.rules.core.table import CORE_RULES
 from decube.parts.orchestrator.resources.rules.ingresses import IngressClasses, Ingresses
 from decube.parts.orchestrator.resources.rules.network_policies import NetworkPolicies
 from decube.parts.orchestrator.resources.rules.roles import RoleBindings, Roles
+from decube.parts.orchestrator.resources.rules.small_kinds import Leases, RuntimeClasses
 from decube.parts.orchestrator.resources.rules.storage_classes import CsiDrivers, StorageClasses
 from decube.parts.orchestrator.resources.rules.trust_bundles import ClusterTrustBundles
 from decube.parts.orchestrator.resources.rules.workloads.all import WORKLOADS
@@ -35,8 +36,6 @@ if TYPE_CHECKING:
 _ROLES: Final = "rbac.authorization.k8s.io"
 _WITHOUT_STATUS: Final = (
     "csistoragecapacities.storage.k8s.io",
-    "leases.coordination.k8s.io",
-    "runtimeclasses.node.k8s.io",
     "volumeattributesclasses.storage.k8s.io",
 )
 _RULES: Final[Mapping[str, Rules]] = {
@@ -64,6 +63,8 @@ _RULES: Final[Mapping[str, Rules]] = {
     **dict.fromkeys(_WITHOUT_STATUS, Data()),
     **dict.fromkeys((f"roles.{_ROLES}", f"clusterroles.{_ROLES}"), Roles()),
     **dict.fromkeys((f"rolebindings.{_ROLES}", f"clusterrolebindings.{_ROLES}"), RoleBindings()),
+    "leases.coordination.k8s.io": Leases(),
+    "runtimeclasses.node.k8s.io": RuntimeClasses(),
     "ipaddresses.networking.k8s.io": IPAddresses(),
     "servicecidrs.networking.k8s.io": ServiceCIDRs(),
     "csidrivers.storage.k8s.io": CsiDrivers(),

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.resources import formats
 from decube.parts.orchestrator.resources.rules.base import Described
 from decube.parts.orchestrator.resources.rules.core.values import check_name
+from decube.parts.orchestrator.schema.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.causes import Causes
@@ -35,6 +36,7 @@ _METRICS: Final = {
     "ContainerResource": "containerResource",
 }
 _SELECTIONS: Final = frozenset({"Disabled", "Max", "Min"})
+_TARGETS: Final = ("Utilization", "Value", "AverageValue")
 _UNITS: Final = frozenset({"Percent", "Pods"})
 _WINDOW_S_MAX: Final = 3600
 _PERIOD_S_MAX: Final = 1800
@@ -75,7 +77,7 @@ class Autoscalers(Described):
         for name in ("kind", "name"):
             field = f"spec.scaleTargetRef.{name}"
             check_name(target.get(name), formats.path_segment, field, causes)
-        if "/" not in target.get("apiVersion", ""):
+        if "/" not in target.get("apiVersion", "") and target["kind"] != "ReplicationController":
             text, field = "apiVersion must specify API group", "spec.scaleTargetRef.apiVersion"
             causes.invalid(field, target.get("apiVersion", ""), text)
         for number, metric in enumerate(spec.get("metrics", ())):
@@ -94,6 +96,28 @@ def _check_metric(metric: Object, at: str, causes: Causes) -> None:
     elif _METRICS[kind] not in metric:
         text = "must populate information for the given metric source"
         causes.required(f"{at}.{_METRICS[kind]}", text)
+    else:
+        _check_source(metric[_METRICS[kind]], f"{at}.{_METRICS[kind]}", causes)
+
+
+def _check_source(source: Object, at: str, causes: Causes) -> None:
+    """Check what a metric measures, and the value that it should have."""
+    target, is_resource = source["target"], "name" in source
+    if is_resource and not source["name"]:
+        causes.required(f"{at}.name", "must specify a resource name")
+    if not target["type"]:
+        causes.required(f"{at}.target.type", "must specify a metric target type")
+    if target["type"] not in _TARGETS:
+        text = "must be either Utilization, Value, or AverageValue"
+        causes.invalid(f"{at}.target.type", target["type"], text)
+    for name in ("value", "averageValue"):
+        if name in target and parse_quantity(target[name]).nano <= 0:
+            causes.invalid(f"{at}.target.{name}", target[name], "must be positive")
+    share, field = target.get("averageUtilization"), f"{at}.target.averageUtilization"
+    if share is not None and share < 1:
+        causes.invalid(field, share, "must be greater than 0")
+    if is_resource and share is None and "averageValue" not in target:
+        causes.required(field, "must set either a target raw value or a target utilization")
 
 
 def _check_rules(rules: Object, at: str, causes: Causes) -> None:

@@ -132,7 +132,7 @@ def default_job_spec(spec: Object) -> None:
     policy = spec.get("podFailurePolicy")
     spec.setdefault("podReplacementPolicy", "Failed" if policy else "TerminatingOrFailed")
     spec.setdefault("manualSelector", False)
-    for rule in (policy or {}).get("rules", ()):
+    for rule in (policy or {}).get("rules") or ():
         for pattern in rule.get("onPodConditions", ()):
             if not pattern.get("status"):
                 pattern["status"] = "True"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from decube.parts.orchestrator.resources import formats
+from decube.parts.orchestrator.resources.rules.core.claims import check_claim_spec
 from decube.parts.orchestrator.resources.rules.core.values import check_form, check_not_negative
 from decube.parts.orchestrator.resources.rules.workloads.portions import (
     amount,
@@ -74,6 +75,12 @@ class StatefulSets(PodOwner):
             check_form(service, formats.dns_label, "spec.serviceName", causes)
         check_selection({**spec, "template": _with_claims(spec)}, "statefulset", causes)
         check_always(spec, "StatefulSet", causes)
+
+    def check_create(self, item: Object, causes: Causes) -> None:
+        """Check also the claims, which cannot change later."""
+        self.check(item, causes)
+        for number, claim in enumerate(item["spec"].get("volumeClaimTemplates", ())):
+            check_claim_spec(claim["spec"], f"spec.volumeClaimTemplates[{number}].spec", causes)
 
 
 def _with_claims(spec: Object) -> Object:

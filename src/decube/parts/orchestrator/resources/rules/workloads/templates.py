@@ -51,14 +51,16 @@ def check_same(spec: Object, before: Object, names: tuple[str, ...], causes: Cau
 
 def check_selection(spec: Object, title: str, causes: Causes) -> None:
     """Check the selector, that it selects the pods of the template, and the template."""
-    selector, field = spec.get("selector"), "spec.selector"
+    selector, field, faults = spec.get("selector"), "spec.selector", len(causes)
     if selector is None:
         causes.required(field)
     else:
         check_selector(selector, field, causes)
         if not selector:
             causes.invalid(field, selector, f"empty selector is invalid for {title}")
-    if check_match(spec, causes, all_match=selector == {}):
+    if len(causes) > faults and selector:
+        causes.invalid(field, selector, "invalid label selector")
+    elif check_match(spec, causes, all_match=selector == {}):
         check_template(spec["template"], "spec.template", causes)
 
 

@@ -1,0 +1,113 @@
+"""Generated variants of valid objects are stored or refused as by a real kube-apiserver.
+
+A variant lacks one field of its original, or has another value there.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import yaml
+from tests.support.kubernetes_api import NAMESPACE, OurApi, RealApiServer, comparable
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.parts.orchestrator.resources.service import Resources
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.kubernetes_api import Answer
+
+    from decube.parts.orchestrator.resources.kinds import Object
+
+ORIGINALS = list(yaml.safe_load_all((Path(__file__).parent / "originals.yaml").read_text()))
+OTHER_VALUES: dict[type, tuple[object, ...]] = {
+    str: ("", "Not valid!"),
+    int: (0, -1, 100_000),
+    bool: (False, True),
+    list: ([],),
+    dict: ({},),
+}
+# Both refuse these, with other causes.
+OTHER_CAUSES = {
+    "DaemonSet": re.compile(r"\.spec( |\.selector)"),
+    "HorizontalPodAutoscaler": re.compile(r"\.spec( |\.m..Replicas )"),
+}
+# An empty list counts as a missing one here, and gets its default.
+NOT_COMPARED = (".spec.behavior.scaleDown.policies = []",)
+UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+@pytest.fixture(scope="module")
+def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
+    with RealApiServer(tmp_path_factory.mktemp("kube-apiserver")) as server:
+        server.ensure_started()
+        server.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
+        accounts = f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts"
+        assert server.call("POST", accounts, {"metadata": {"name": "default"}}).code == 201
+        yield server
+
+
+def variants(value: Any, at: str = "") -> Iterator[tuple[str, Any]]:  # noqa: ANN401 - any JSON
+    """Return what was changed, and the changed value."""
+    if at:
+        others = (other for other in OTHER_VALUES[type(value)] if other != value)
+        yield from ((f"{at} = {other!r}", other) for other in others)
+    if isinstance(value, dict):
+        for name, part in value.items():
+            yield f"{at}.{name} removed", {key: one for key, one in value.items() if key != name}
+            for change, other in variants(part, f"{at}.{name}"):
+                yield change, {**value, name: other}
+    elif isinstance(value, list):
+        for place, part in enumerate(value):
+            for change, other in variants(part, f"{at}[{place}]"):
+                yield change, [*value[:place], other, *value[place + 1 :]]
+
+
+def essence(answer: Answer, *, with_causes: bool) -> object:
+    """Return an object, or the fields and reasons of a refusal. Their texts differ by release."""
+    found = comparable(answer)
+    if isinstance(found, dict):
+        if found["kind"] == "StatefulSet":
+            # Only newer releases have this default.
+            found["spec"]["updateStrategy"].get("rollingUpdate", {}).pop("maxUnavailable", None)
+        return json.loads(UID.sub("UID", json.dumps(found)))
+    code, reason, causes = found
+    return (
+        code,
+        reason,
+        sorted({cause[:2] for cause in causes}) if code == 422 and with_causes else [],
+    )
+
+
+@pytest.mark.parametrize("original", ORIGINALS, ids=lambda original: original["kind"])
+async def test_variants_get_the_answers_of_kubernetes(
+    real: RealApiServer, original: Object
+) -> None:
+    about = {name: original[name] for name in ("apiVersion", "kind")}
+    content = {name: value for name, value in original.items() if name not in about}
+    kind, differences = kind_of(about["apiVersion"], about["kind"]), []
+    async with embedded() as store:
+        resources = Resources(store, ManualClock(), SequentialIds())
+        namespace = {"metadata": {"name": NAMESPACE}}
+        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        ours = OurApi(resources)
+        for number, (change, variant) in enumerate([("nothing", content), *variants(content)]):
+            item = {**about, "metadata": {"name": f"variant-{number}"}, **variant}
+            with_causes = not (kind.kind in OTHER_CAUSES and OTHER_CAUSES[kind.kind].match(change))
+            answers = real.create(kind, item), await ours.create(kind, item)
+            if not answers[0].code:
+                real.require_alive()
+                continue  # it closes the connection for a few variants
+            expected, found = (essence(one, with_causes=with_causes) for one in answers)
+            if found != expected and change not in NOT_COMPARED:
+                differences.append(f"{change}\nreal: {expected}\nours: {found}")
+    assert not differences, "\n\n".join(differences)
