@@ -78,3 +78,27 @@ async def test_an_ingress_gets_the_default_class(own: OwnApi) -> None:
     await own.answer(Request("POST", f"{group}/ingressclasses", usual))
     found = await own.answer(Request("POST", f"{group}/namespaces/default/ingresses", ingress))
     assert found.item["spec"]["ingressClassName"] == "usual"
+
+
+async def test_fields_select_the_same_objects(real: RealApiServer, own: OwnApi) -> None:
+    """Services could not be selected as kube-proxy does it, and no Job had any count."""
+    services, jobs = f"{DEFAULT}/services", "/apis/batch/v1/namespaces/default/jobs"
+    pod = {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]}
+    for path, spec in ((services, {"clusterIP": "None"}), (jobs, {"template": {"spec": pod}})):
+        created = Request("POST", path, {"metadata": {"name": "selected"}, "spec": spec})
+        assert (await own.answer(created)).status == real.answer(created).status == 201
+    for path, selector, count in (
+        (services, "spec.clusterIP!=None", 0),
+        (services, "spec.type=ClusterIP", 1),
+        (jobs, "status.successful=0", 1),
+    ):
+        sent = Request("GET", f"{path}?fieldSelector=metadata.name=selected,{selector}")
+        assert len((await own.answer(sent)).item["items"]) == count
+        assert len(real.answer(sent).item["items"]) == count
+
+
+async def test_a_list_is_never_older_than_its_client_wants(own: OwnApi) -> None:
+    found = await own.answer(Request("GET", f"{MAPS}?resourceVersion=1000000"))
+    assert found.status == 504
+    assert found.item["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
+    assert (await own.answer(Request("GET", f"{MAPS}?resourceVersion=1"))).status == 200

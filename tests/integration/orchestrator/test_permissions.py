@@ -128,3 +128,14 @@ def test_charts_find_the_roles_for_delegated_authentication(server: Orchestrator
     name = "extension-apiserver-authentication-reader"
     wait_until(lambda: name in server.kubectl("get", "roles", "-A"), "the roles exist")
     assert "tokenreviews" in server.kubectl("describe", "clusterrole", "system:auth-delegator")
+
+
+def test_an_aggregated_role_shows_what_it_collects(server: Orchestrator) -> None:
+    """It had no rules."""
+    server.kubectl("create", "clusterrole", "more", "--verb=get", "--resource=storageclasses")
+    label = f"{GROUP}/aggregate-to-view"
+    shown = ("describe", "clusterrole", "admin")
+    server.kubectl("label", "clusterrole", "more", f"{label}=true")
+    wait_until(lambda: "storageclasses" in server.kubectl(*shown), "the rule is collected")
+    server.kubectl("label", "clusterrole", "more", f"{label}-")
+    wait_until(lambda: "storageclasses" not in server.kubectl(*shown), "the rule is gone")

@@ -1,4 +1,4 @@
-"""What decides which pods run and who enters them, as kubectl shows it."""
+"""Pod Security, policies for connections, and less common requests, as kubectl shows them."""
 
 from __future__ import annotations
 
@@ -93,3 +93,16 @@ def test_an_api_service_says_that_it_gets_no_requests(server: Orchestrator) -> N
     }
     assert "passes no requests on" in warnings(server, "apply", "-f-", given=json.dumps(item))
     assert "False (NotSupported)" in server.kubectl("get", "apiservices")
+    server.kubectl("wait", "--for=condition=Available", "apiservice/v1.apps", "apiservice/v1.")
+
+
+def test_a_pod_is_not_resized(server: Orchestrator) -> None:
+    patch = {"spec": {"containers": [{"name": "old", "resources": {"requests": {"cpu": "1"}}}]}}
+    resize = ("patch", "pod", "old", "--subresource=resize", "-p", json.dumps(patch))
+    assert "cannot resize a pod in place" in server.kubectl(*resize, is_ok=False)
+
+
+def test_a_scale_is_shown_with_its_numbers(server: Orchestrator) -> None:
+    server.kubectl("create", "deployment", "none", "--image=any", "--replicas=0")
+    shown = server.kubectl("get", "deployment", "none", "--subresource=scale").split()
+    assert shown[:7] == ["NAME", "DESIRED", "AVAILABLE", "AGE", "none", "0", "0"]

@@ -11,10 +11,11 @@ from decube.kit.ids import RandomIds
 from decube.model.server_secrets import KUBERNETES_SECRET_KEY
 from decube.parts.orchestrator.resources.admission.priorities import BUILT_IN, CLASSES
 from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.kinds import built_in_kinds, kind_of
 from decube.parts.orchestrator.resources.number_ranges import DNS_ADDRESS, NETWORK
 from decube.parts.orchestrator.resources.options import WriteOptions
 from decube.parts.orchestrator.resources.records import namespaces_of_pods
+from decube.parts.orchestrator.resources.rules.api_services import local_service
 from decube.parts.orchestrator.resources.swapping import is_at
 from decube.store.types import Put, Txn
 
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _RANGES: Final = kind_of("networking.k8s.io/v1", "ServiceCIDR")
+_API_SERVICES: Final = kind_of("apiregistration.k8s.io/v1", "APIService")
 _RANGE_NAME: Final = "kubernetes"
 NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-lease")
 _DNS: Final = {
@@ -79,10 +81,17 @@ async def create_first_objects(resources: Resources, store: Store) -> None:
     await _ensure(resources, kind_of("v1", "Service"), _DNS)
 
 
-async def create_usual_roles(resources: Resources) -> None:
-    """Create the roles that charts expect. The start does not wait for them."""
+async def create_expected_objects(resources: Resources) -> None:
+    """Create what charts and tools look for. The start does not wait for it."""
     await _ensure(resources, kind_of(_ROLES, "ClusterRole"), _DELEGATOR)
     await _ensure(resources, kind_of(_ROLES, "Role"), _AUTHENTICATION_READER)
+    missing = []
+    for group, version in dict.fromkeys((kind.group, kind.version) for kind in built_in_kinds()):
+        try:
+            await resources.get(_API_SERVICES, "", f"{version}.{group}")
+        except Refused:
+            missing.append(local_service(group, version, resources.timestamp))
+    await resources.create_many(_API_SERVICES, missing)
 
 
 async def _ensure_range(resources: Resources) -> None:

@@ -10,7 +10,7 @@ from decube.kit.encryption import Encryption
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.api_servers import ApiServers
 from decube.parts.orchestrator.autoscaling.running import Autoscaling
-from decube.parts.orchestrator.beginning import create_first_objects, create_usual_roles
+from decube.parts.orchestrator.beginning import create_expected_objects, create_first_objects
 from decube.parts.orchestrator.controllers.all import run_controllers
 from decube.parts.orchestrator.controllers.api_service import ApiService
 from decube.parts.orchestrator.controllers.certificate_requests import CertificateRequests
@@ -157,6 +157,6 @@ class OrchestratorPart(Part):
                 tasks.create_task(run_scheduler(*known), name="scheduler")
                 autoscaling = Autoscaling(resources, self._feeds, self._usage, self._clock)
                 tasks.create_task(autoscaling.run(), name="autoscaling")
-                tasks.create_task(create_usual_roles(resources), name="usual-roles")
+                tasks.create_task(create_expected_objects(resources), name="expected-objects")
         finally:
             self._is_leading = False

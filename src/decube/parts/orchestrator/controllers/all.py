@@ -31,6 +31,7 @@ from decube.parts.orchestrator.controllers.policy_types import PolicyTypes
 from decube.parts.orchestrator.controllers.quotas import Quotas
 from decube.parts.orchestrator.controllers.replica_sets import ReplicaSets
 from decube.parts.orchestrator.controllers.replication_controllers import ReplicationControllers
+from decube.parts.orchestrator.controllers.role_aggregation import RoleAggregation
 from decube.parts.orchestrator.controllers.running import Running
 from decube.parts.orchestrator.controllers.stateful_sets import StatefulSets
 from decube.parts.orchestrator.controllers.storage_protection import (
@@ -77,6 +78,7 @@ def planners(
         ReleasedLocalVolumes(),
         ReplicaSets(),
         ReplicationControllers(),
+        RoleAggregation(),
         ServiceEndpoints(),
         StatefulSets(),
         VolumeAttachments(),

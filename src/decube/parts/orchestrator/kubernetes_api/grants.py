@@ -14,7 +14,11 @@ import msgspec
 from decube.access.authorization.rules import EVERYTHING, Rule, RuleSet, actions
 from decube.access.authorization.types import GROUP
 from decube.access.permissions import Attributes, Permission
-from decube.model.label_selector import read_selector
+from decube.parts.orchestrator.resources.aggregated_roles import (
+    AGGREGATION,
+    CLUSTER_ROLES,
+    collected_rules,
+)
 from decube.parts.orchestrator.resources.causes import shown
 from decube.parts.orchestrator.resources.errors import forbidden
 from decube.parts.orchestrator.resources.kinds import kind_of
@@ -28,7 +32,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.known import Known
     from decube.parts.orchestrator.resources.service import Resources
 
-_CLUSTER_ROLES: Final = kind_of(f"{GROUP}/v1", "ClusterRole")
 _OF_DELETION: Final = ("finalizers", "managedFields", "ownerReferences", "resourceVersion")
 _NAMED_MAX: Final = 20
 
@@ -54,37 +57,21 @@ class Grants:
             if own.allows(Attributes(binding, name=reference["name"])):
                 return
             role = await self._resources.get(roles, namespace, reference["name"])
-            granted = await self._rules_in(role)
+            others = await self._known.all(CLUSTER_ROLES) if AGGREGATION in role else ()
+            granted = _rules(collected_rules(role, others))
         elif own.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
             return
         else:
-            granted = _rules(item)
-            is_collecting = any("aggregationRule" in one for one in (item, before or {}))
+            granted = _rules(item.get("rules"))
+            is_collecting = any(AGGREGATION in one for one in (item, before or {}))
             if is_collecting and not all(map(own.allows, actions(EVERYTHING))):
                 text = "must have cluster-admin privileges to use the aggregationRule"
                 raise forbidden(kind, name, text)
         _check_held(kind, name, user, [one for one in actions(granted) if not own.allows(one)])
 
-    async def _rules_in(self, role: Object) -> list[Rule]:
-        """Return the rules of a role, with those of all that it collects."""
-        rules: list[Rule] = []
-        seen, waiting = {role["metadata"]["name"]}, [role]
-        while waiting:
-            each = waiting.pop()
-            if "aggregationRule" not in each:
-                rules += _rules(each)
-                continue
-            selectors = [*map(read_selector, each["aggregationRule"]["clusterRoleSelectors"])]
-            for other in await self._known.all(_CLUSTER_ROLES):
-                name, labels = other["metadata"]["name"], other["metadata"].get("labels", {})
-                if name not in seen and any(one.matches(labels) for one in selectors):
-                    seen.add(name)
-                    waiting.append(other)
-        return rules
 
-
-def _rules(role: Object) -> list[Rule]:
-    return msgspec.convert(role.get("rules") or [], list[Rule])
+def _rules(found: list[Object] | None) -> list[Rule]:
+    return msgspec.convert(found or [], list[Rule])
 
 
 def _essence(item: Object) -> Object:

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.resources.node_listing import listing_of
 from decube.parts.orchestrator.resources.rows import answered, decode, read_row
 from decube.parts.orchestrator.resources.selection import read_selection
 from decube.parts.orchestrator.resources.versioned_store import rows_in_version, store_of
-from decube.store.types import LATEST
+from decube.store.types import LATEST, KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -80,9 +80,23 @@ class Reads:
         """Answer with a list of objects. Raises `Refused`."""
         check_list_options(request.query, is_watch=False)
         request.at_end.enter_context(self._lists.running(request.user_name))
+        if wanted := request.query.number("resourceVersion"):
+            await self._check_reached(wanted)
         query = list_query(target, request.query)
         listing = listing_of(self._store_of(target), self._feeds.of(target.kind), query)
         return await list_answer(target.kind, listing, request, self._clock.now())
+
+    async def _check_reached(self, wanted: int) -> None:
+        """Refuse a revision of another store, so that its client lists again. Raises `Refused`."""
+        found = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
+        if wanted > found.revision:
+            text = "Too large resource version"
+            raise Refused(
+                "Timeout",
+                f"Timeout: {text}: {wanted}, current: {found.revision}",
+                causes=[{"reason": "ResourceVersionTooLarge", "message": text}],
+                retryAfterSeconds=1,
+            )
 
     async def watch(self, target: Target, request: Incoming) -> Pieces:
         """Begin a watch and return its lines. Raises `Refused`.

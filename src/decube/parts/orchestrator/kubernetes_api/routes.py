@@ -119,7 +119,7 @@ class Routes:
         self._resources = resources
         self._writes = Writes(resources, RepeatedRenewals(store))
         self._deletions = Deletions(store, resources, clock)
-        self._scaling = Scaling(resources)
+        self._scaling = Scaling(resources, clock)
         self._evictions = Evictions(store, resources, clock)
         self._containers = Containers(resources, addresses, RandomIds())
         self._metrics = Metrics(usage, feeds, clock)
@@ -203,7 +203,7 @@ class Routes:
 
     async def _read(self, target: Target, request: Incoming) -> Answer | Pieces:
         if target.subresource == "scale":
-            return await self._scaling.get(target)
+            return await self._scaling.get(target, request.header(b"accept"))
         if target.verb == "watch":
             return await self._reads.watch(target, request)
         if target.verb == "list":

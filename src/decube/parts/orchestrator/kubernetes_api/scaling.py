@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, json_answer
 from decube.parts.orchestrator.kubernetes_api.bodies import APPLY, read_body
+from decube.parts.orchestrator.kubernetes_api.tables.answers import partial, table_of
+from decube.parts.orchestrator.kubernetes_api.tables.columns import AGE, NAME, Column, at
 from decube.parts.orchestrator.resources.applying import apply
 from decube.parts.orchestrator.resources.causes import NOT_NEGATIVE, Causes
 from decube.parts.orchestrator.resources.errors import bad_request, invalid
@@ -14,24 +17,36 @@ from decube.parts.orchestrator.resources.patches.operations import apply_operati
 from decube.parts.orchestrator.resources.scales import scale_of, scaled
 
 if TYPE_CHECKING:
+    from decube.kit.clock import Clock
     from decube.parts.orchestrator.kubernetes_api.request import Target
     from decube.parts.orchestrator.resources.kinds import Object
     from decube.parts.orchestrator.resources.options import WriteOptions
     from decube.parts.orchestrator.resources.service import Resources
 
+_COLUMNS: Final = (
+    NAME,
+    Column("Desired", at("spec.replicas", 0), "integer"),
+    Column("Available", at("status.replicas", 0), "integer"),
+    AGE,
+)
 _OPERATIONS: Final = "application/json-patch+json"
 
 
 class Scaling:
     """Reads and changes scales."""
 
-    def __init__(self, resources: Resources) -> None:
+    def __init__(self, resources: Resources, clock: Clock) -> None:
         self._resources = resources
+        self._clock = clock
 
-    async def get(self, target: Target) -> Answer:
+    async def get(self, target: Target, accept: str) -> Answer:
         """Answer with the scale of an object. Raises `Refused`."""
         item = await self._resources.get(target.kind, *target.place)
-        return json_answer(scale_of(item, target.kind.custom))
+        scale = scale_of(item, target.kind.custom)
+        if wanted_form(accept).form != "Table":
+            return json_answer(scale)
+        cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
+        return json_answer(table_of(_COLUMNS, [{"cells": cells, "object": partial(scale)}]))
 
     async def change(
         self, target: Target, content: bytes, content_type: str, options: WriteOptions

@@ -51,11 +51,22 @@ _FIELDS: Final = {
     "nodes": ("spec.unschedulable",),
     "namespaces": ("name", "status.phase"),
     "secrets": ("type",),
+    "services": ("spec.clusterIP", "spec.type"),
     "replicationcontrollers": ("status.replicas",),
     "replicasets.apps": ("status.replicas",),
     "jobs.batch": ("status.successful",),
+    "clustertrustbundles.certificates.k8s.io": ("spec.signerName",),
+    "resourceslices.resource.k8s.io": ("spec.driver", "spec.nodeName"),
     "certificatesigningrequests.certificates.k8s.io": ("spec.signerName",),
 }
+_STORED_AS: Final = {"status.successful": "status.succeeded"}
+_OMITTED: Final = {
+    "spec.hostNetwork": "false",
+    "spec.unschedulable": "false",
+    "status.replicas": "0",
+    "status.succeeded": "0",
+}
+"""The values of fields that built-in objects leave out."""
 _CONDITION: Final = re.compile(
     r"(?P<field>[^!=,]+)(?P<operator>!=|==|=)(?P<value>(?:\\.|[^,=\\])*)"
 )
@@ -171,10 +182,18 @@ class Selection(msgspec.Struct, frozen=True):
             found = known.get(field)
             if found is None:
                 item = self._read(row) if item is None else item
-                found = _source(item) if field == "source" else _text_at(item, field)
+                found = self._text_of(item, field)
             if (found == value) is not equal:
                 return False
         return True
+
+    def _text_of(self, item: Any, field: str) -> str:  # noqa: ANN401 - any JSON
+        if self.kind.custom is not None:
+            return _text_at(item, field)
+        if field == "source":
+            return _source(item)
+        field = _STORED_AS.get(field, field)
+        return _text_at(item, field) or _OMITTED.get(field, "")
 
     def _read(self, row: KeyValue) -> Any:  # noqa: ANN401 - any JSON
         item = msgspec.json.decode(row.value)
@@ -212,7 +231,7 @@ def _text_at(item: Any, field: str) -> str:  # noqa: ANN401 - any JSON
     for name in field.split("."):
         item = item.get(name) if isinstance(item, dict) else None
     if item is None:
-        return "false" if field in ("spec.unschedulable", "spec.hostNetwork") else ""
+        return ""
     return str(item).lower() if isinstance(item, bool) else str(item)
 
 

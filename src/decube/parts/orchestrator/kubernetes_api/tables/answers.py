@@ -48,12 +48,17 @@ def table_json(
 ) -> dict[str, Any]:
     """Return a table as JSON. `include` is `Metadata`, `Object` or `None`."""
     columns = columns_of(kind.custom) if kind.custom else _TABLES.get(kind.title, (NAME, AGE))
+    return table_of(columns, [_row(kind, columns, row, now, include) for row in rows])
+
+
+def table_of(columns: Sequence[Column], rows: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return a table with finished rows."""
     return {
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",
         "metadata": {},
         "columnDefinitions": [column.definition() for column in columns],
-        "rows": [_row(kind, columns, row, now, include) for row in rows],
+        "rows": rows,
     }
 
 

@@ -53,6 +53,23 @@ class ApiServices(Described):
         return (_NOT_PASSED_ON,) if "service" in item["spec"] else ()
 
 
+def local_service(group: str, version: str, now: str) -> Object:
+    """Return the APIService of a built-in group, in its stored form."""
+    spec = {
+        "group": group,
+        "version": version,
+        "groupPriorityMinimum": 17000,
+        "versionPriority": 15,
+    }
+    item = {
+        "kind": "APIService",
+        "apiVersion": "apiregistration.k8s.io/v1",
+        "metadata": {"name": f"{version}.{group}", "creationTimestamp": now},
+        "spec": {name: value for name, value in spec.items() if value},
+    }
+    return {**item, "status": _status(item)}
+
+
 def _status(item: Object) -> Object:
     status, reason, message = "True", "Local", "Local APIServices are always available"
     if "service" in item["spec"]:

@@ -132,6 +132,8 @@ class Pods(CoreRules):
         if part == EPHEMERAL and not is_record(before):
             self.check(item, causes)
             check_ephemeral_change(item, before, causes)
+        elif part == "resize" and item["spec"] != before["spec"]:
+            causes.forbidden("spec", "DeCube cannot resize a pod in place: replace the pod")
         else:
             self.check_update(item, before, causes)
 

@@ -1,0 +1,54 @@
+"""Shows in an aggregated ClusterRole the rules that it collects, for `kubectl describe`.
+
+Permissions do not wait for this: the authorizer finds the rules itself.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.controllers.plans import Plan, change_of
+from decube.parts.orchestrator.resources.aggregated_roles import (
+    AGGREGATION,
+    CLUSTER_ROLES,
+    collected_rules,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.objects.cache_entries import Entry
+    from decube.parts.orchestrator.controllers.running import Place
+    from decube.parts.orchestrator.controllers.world import World
+    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.resources.selection import View
+
+_FIELD: Final = f'"{AGGREGATION}"'.encode()
+
+
+class RoleAggregation:
+    """Copies rules into the roles that select them."""
+
+    kind = CLUSTER_ROLES
+    uses: tuple[ResourceKind, ...] = ()
+    specs_only: tuple[ResourceKind, ...] = ()
+
+    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+        """Return all aggregated roles."""
+        return [
+            kind.identity(one.row.key) for one in world.entries(kind) if _FIELD in one.row.value
+        ]
+
+    def plan(self, item: Object, world: World) -> Plan:
+        """Return the change of the rules."""
+        if AGGREGATION not in item:
+            return Plan()
+        rules = collected_rules(item, list(world.all(self.kind)))
+        if rules == (item.get("rules") or []):
+            return Plan()
+
+        def change(role: Object) -> Object:
+            is_same = role.get(AGGREGATION) == item[AGGREGATION]
+            return {**role, "rules": rules} if is_same else role
+
+        return Plan([change_of(item, change)])
