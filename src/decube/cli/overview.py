@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.cli.options import Node
 from decube.cli.output import print_line
 from decube.cli.snapshots.output import size_text
+from decube.cli.table import in_one_line
 from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Unavailable
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -63,6 +64,7 @@ def follow_overview(node: Node) -> None:
             writes.append(0 if before is None else max(0, commands - before))
             before = commands
             screen.update(_drawn({"state": state, **found}, writes), refresh=True)
+    raise Unavailable("the server ended the stream of its state", hint="run `decube top` again")
 
 
 def _keep_reading(client: RestClient, found: dict[str, Any]) -> None:
@@ -161,7 +163,8 @@ def _plain(found: dict[str, Any]) -> list[str]:
         lines += [
             f"  {run['job']} {run['id']}: {_reason_of(run)}" for run in runs["failed"][:_SHOWN_MAX]
         ]
-    return lines
+    # Other users chose the states of pods and the reasons of runs.
+    return [*map(in_one_line, lines)]
 
 
 def _standby(peer: dict[str, Any]) -> str:
