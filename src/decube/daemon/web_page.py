@@ -7,8 +7,11 @@ import importlib
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
+from decube.model.replication import NOT_REPLICATED
 from decube.parts.etcd_clusters.known_clusters import KnownClusters
 from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.web.live import Live
@@ -48,9 +51,17 @@ async def web_parts(
         statistics=backend.statistics,
         quota_bytes=settings.etcd.quota_backend_bytes,
         others={"clusters": clusters.changes},
+        looks={"replication": lambda: _replication(facts)},
     )
     sign_ins = await _sign_ins(settings.access.authentication_file, shown.access, sessions)
     return EtcdClustersPart(clusters), WebPart(live, sessions, shown.access, sign_ins)
+
+
+def _replication(facts: NodeFacts) -> object:
+    """Return what the page shows of replication. Heartbeats alone are not a change."""
+    state = NOT_REPLICATED if facts.replication is None else facts.replication.look()
+    peers = tuple(replace(peer, last_heartbeat=0) for peer in state.peers)
+    return replace(state, peers=peers, primary=None, copied_at=0)
 
 
 async def _sign_ins(file: str, access: AccessControl, sessions: WebSessions) -> SignIns | None:

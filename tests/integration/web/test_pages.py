@@ -24,7 +24,7 @@ MARKUP = "<img src=x onerror=alert(1)>"
 JOB = {
     "name": "hello",
     "description": MARKUP,
-    "command": ["sh", "-c", r'printf "hello %s\n\033[31m<b>red</b>\n" "$name"'],
+    "command": ["sh", "-c", r'printf "hello %s\n\033[31m<b>red</b>\n5%%\r100%%\a\n" "$name"'],
     "env_vars": {"args": [{"name": "name", "required": True, "description": MARKUP}]},
 }
 
@@ -124,7 +124,7 @@ def test_strangers_see_the_store_and_how_to_sign_in(
 
 def test_the_navigation_says_who_is_signed_in(page: Page) -> None:
     """It was empty, or `system:anonymous`, for the owner of a server without access control."""
-    text = page.get_by_role("navigation", name="Views").inner_text()
+    text = page.get_by_role("navigation", name="Views").get_by_text("Signed in as").inner_text()
     assert "Signed in as the server's owner" in text
     assert "Access control is off" in text
 
@@ -151,7 +151,8 @@ def test_a_change_appears_by_itself(server: Orchestrator, page: Page) -> None:
     page.get_by_role("link", name="other").click()
     server.kubectl("rollout", "status", "deployment/other", "--timeout=50s")
     page.get_by_text("1 of 1 ready").wait_for()
-    page.get_by_role("img", name="Diagram of related objects").wait_for()
+    page.get_by_role("group", name="Diagram of related objects").wait_for()
+    assert accessibility_problems(page) == []
     server.kubectl("delete", "deployment", "other")
     page.get_by_text("It was deleted.").wait_for()
 
@@ -165,6 +166,15 @@ def test_messages_of_events_use_the_width_of_a_phone(server: Orchestrator, page:
     place = message.bounding_box()
     assert place is not None
     assert place["width"] > 300
+
+
+def test_a_phone_has_the_reason_of_an_event_next_to_its_age(
+    server: Orchestrator, page: Page
+) -> None:
+    """Only its type and namespace were visible."""
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.goto(f"http://{server.rest_address}/#/kubernetes/core/events")
+    assert page.get_by_role("columnheader").nth(1).inner_text() == "Reason"
 
 
 def test_a_node_has_the_number_of_its_unfinished_pods(server: Orchestrator, page: Page) -> None:
@@ -218,7 +228,7 @@ def test_windows_do_not_wait_for_the_connections_of_others(
     for window in windows:
         window.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/web")
         window.get_by_text("ScalingReplicaSet").first.wait_for()
-        window.get_by_role("img", name="Diagram of related objects").wait_for()
+        window.get_by_role("group", name="Diagram of related objects").wait_for()
 
 
 def test_a_job_starts_from_its_form_and_shows_its_log_as_text(page: Page) -> None:
@@ -228,7 +238,38 @@ def test_a_job_starts_from_its_form_and_shows_its_log_as_text(page: Page) -> Non
     page.locator("form").get_by_role("button", name="Run").click()
     page.get_by_text(f"hello {MARKUP}").wait_for()
     page.get_by_text("SUCCEEDED").wait_for()
-    assert "<b>red</b>" in page.get_by_role("log").inner_text()
+    page.get_by_role("button", name="Read again").wait_for()
+    assert page.get_by_role("log").inner_text().splitlines()[1:] == ["<b>red</b>", "100%␇"]
+
+
+def test_a_refused_form_keeps_what_was_typed(page: Page) -> None:
+    """All fields returned to their defaults."""
+    open_view(page, "Jobs")
+    page.get_by_role("link", name="hello").click()
+    refusal = {"error": {"message": "name is not valid"}}
+    page.route("**/api/v1/runs", lambda route: route.fulfill(status=400, json=refusal), times=1)
+    page.get_by_label("name").fill("Ann")
+    page.locator("form").get_by_role("button", name="Run").click()
+    page.get_by_role("alert").wait_for()
+    assert page.get_by_label("name").input_value() == "Ann"
+
+
+def test_shortcuts_can_be_turned_off(page: Page) -> None:
+    """WCAG asks for it, because speech input presses letters too."""
+    page.keyboard.type("gl")
+    page.get_by_role("heading", name="Leases").wait_for()
+    page.get_by_role("button", name="Shortcuts").click()
+    page.get_by_label("Use these keys").uncheck()
+    page.get_by_role("button", name="Close").click()
+    page.keyboard.type("gk")
+    assert page.evaluate("location.hash") == "#/leases"
+
+
+def test_a_value_keeps_its_long_numbers(server: Orchestrator, page: Page) -> None:
+    """They were rounded."""
+    cli_of(server)("kv", "put", "id", '{"id": 9007199254740993}')
+    page.goto(f"http://{server.rest_address}/#/keys/id")
+    assert "9007199254740993" in page.locator("pre").inner_text()
 
 
 def test_a_verification_says_what_was_checked(page: Page) -> None:

@@ -32,7 +32,7 @@ _SILENCE_S_MAX: Final = 15.0
 _TOGETHER_S: Final = 0.05
 _AGAIN_S: Final = 1.0
 _REQUESTS: Final = "decube_http_requests_total"
-_CREATED: Final = "decube_snapshot_created_total"
+_OF_SNAPSHOTS: Final = ("decube_snapshots_total", "decube_snapshots_size_bytes")
 
 
 class ServerState(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,7 +70,8 @@ Line = StateLine | ChangedLine
 class Live:
     """Makes the streams. `statistics` is None without an embedded store.
 
-    `others` yield when lists changed that are not in the store, by their names.
+    `others` yield when lists changed that are not in the store, by their names. `looks` are for
+    those that report no changes: each returns a value that differs after one.
     """
 
     def __init__(  # noqa: PLR0913 - what a server knows about itself
@@ -83,6 +84,7 @@ class Live:
         statistics: Callable[[], Mapping[str, int]] | None = None,
         quota_bytes: int = 0,
         others: Mapping[str, Callable[[], AsyncGenerator[None]]] | None = None,
+        looks: Mapping[str, Callable[[], object]] | None = None,
     ) -> None:
         self._store = store
         self._node = node
@@ -91,6 +93,7 @@ class Live:
         self._statistics = statistics
         self._quota_bytes = quota_bytes
         self._others = others or {}
+        self._looks = {SNAPSHOTS: lambda: [*map(self._sum, _OF_SNAPSHOTS)], **(looks or {})}
 
     def state(self) -> ServerState:
         """Return the current state."""
@@ -113,8 +116,8 @@ class Live:
 
     async def lines(self) -> AsyncGenerator[Line]:
         """Yield the lines of a stream, until it is closed."""
-        changed: set[str] = {*RESOURCES, SNAPSHOTS, *self._others}
-        created = self._sum(_CREATED)
+        changed: set[str] = {*RESOURCES, *self._others}
+        seen: dict[str, object] = {}
         wake = asyncio.Event()
         wake.set()
         watching = [
@@ -127,9 +130,8 @@ class Live:
         sent, sent_s = None, 0.0
         try:
             while True:
-                before, created = created, self._sum(_CREATED)
-                if created != before:
-                    changed.add(SNAPSHOTS)
+                before, seen = seen, {name: look() for name, look in self._looks.items()}
+                changed.update(name for name in seen if seen[name] != before.get(name))
                 if changed:
                     names = sorted(changed)
                     changed.clear()

@@ -1,9 +1,10 @@
 // The start of the page: shows the view that the address names, next to the navigation.
-import { html, render, useEffect, useRef, useState } from "./core/html.js";
-import { followKeys, PLACES } from "./core/keys.js";
+import { html, render, useEffect, useState } from "./core/html.js";
+import { areKeysOn, followKeys, PLACES, setKeysOn } from "./core/keys.js";
 import { takeReturned } from "./core/provider.js";
 import { useRoute } from "./core/router.js";
-import { Problem } from "./show/basics.js";
+import { useSession } from "./core/session.js";
+import { NotLoaded } from "./show/basics.js";
 import { markView, startSide } from "./show/side.js";
 import { Clusters } from "./views/clusters.js";
 import { Overview } from "./views/overview.js";
@@ -21,17 +22,20 @@ function later(load, name) {
   /** @type {any} */
   let View = null;
   return function Later(props) {
-    const [failure, setFailure] = useState(/** @type {any} */ (null));
-    const [, draw] = useState(false);
+    const [hasFailed, setHasFailed] = useState(false);
+    const [Shown, show] = useState(() => View);
     useEffect(() => {
-      if (View) return;
-      load().then((module) => {
-        View = module[name];
-        draw(true);
-      }, setFailure);
+      if (Shown) return;
+      load().then(
+        (module) => {
+          View = module[name];
+          show(() => View);
+        },
+        () => setHasFailed(true),
+      );
     }, []);
-    if (View) return html`<${View} ...${props} />`;
-    return failure && html`<${Problem} failure=${{ message: "the server does not answer" }} />`;
+    if (Shown) return html`<${Shown} ...${props} />`;
+    return hasFailed && html`<${NotLoaded} />`;
   };
 }
 
@@ -63,27 +67,28 @@ const ObjectPage = later(object, "ObjectPage");
 /** @param {string[]} path */
 function viewOf([first = "", ...rest]) {
   if (first === "kubernetes") return rest.length > 2 ? ObjectPage : Objects;
-  const [all, one] = /** @type {any} */ (VIEWS)[first] ?? [];
+  const [all, one] = Object.hasOwn(VIEWS, first) ? VIEWS[first] : [];
   return rest.length ? one : all;
 }
 
 function Page() {
   const { path, query } = useRoute();
-  const help = useRef(/** @type {HTMLDialogElement | null} */ (null));
-  useEffect(() => followKeys(() => help.current?.showModal()), []);
   useEffect(() => {
     const name = markView(`#/${path.slice(0, path[0] === "kubernetes" ? 3 : 1).join("/")}`);
     const title = path.length > 3 ? path.at(-1) : (name ?? path.at(-1));
     document.title = `${title} – DeCube`;
   }, [path.join("/")]);
   const View = viewOf(path);
+  const session = useSession();
+  // No view keeps what another user read. The sign-in stays, to say why a token was refused.
+  const key = path[0] === "sign-in" ? "sign-in" : `${session} ${path.slice(0, 3).join("/")}`;
   return html`
     ${
       View
-        ? html`<${View} key=${path.slice(0, 3).join("/")} path=${path.slice(1)} query=${query} />`
+        ? html`<${View} key=${key} path=${path.slice(1)} query=${query} />`
         : html`<div class="note">There is no such page. <a href="#/">Overview</a></div>`
     }
-    <dialog ref=${help} aria-label="Shortcuts"><h2>Shortcuts</h2>
+    <dialog id="shortcuts" aria-label="Shortcuts"><h2>Shortcuts</h2>
       <dl class="facts">
         ${PLACES.map(
           ([letter, , name]) => html`<div key=${letter}>
@@ -91,12 +96,16 @@ function Page() {
         )}
         <div><dt><kbd>/</kbd></dt><dd>Filter</dd></div>
         <div><dt><kbd>j</kbd> <kbd>k</kbd></dt><dd>Next and previous row</dd></div>
-      </dl><form method="dialog"><button autofocus>Close</button></form></dialog>`;
+      </dl>
+      <p><label><input type="checkbox" defaultChecked=${areKeysOn()}
+        onChange=${(event) => setKeysOn(event.target.checked)} /> Use these keys</label></p>
+      <form method="dialog"><button autofocus>Close</button></form></dialog>`;
 }
 
 // Identity providers add their answer to the address.
 takeReturned();
 startSide();
+followKeys();
 const main = /** @type {HTMLElement} */ (document.getElementById("main"));
 // The server's own page, which needs no script, ends here.
 main.textContent = "";

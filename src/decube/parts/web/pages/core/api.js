@@ -23,6 +23,11 @@ export class Failure extends Error {
   }
 }
 
+/** Whether the server answered with an error. A watch then starts with a new list. @param {unknown} error */
+export function isRefusal(error) {
+  return error instanceof Failure && error.status !== 0;
+}
+
 /** What is closed without a session, also while access control is off. */
 const CLOSED = /^(kubernetes|api\/v1\/(jobs|runs|schedules|executors))\b/;
 
@@ -63,7 +68,7 @@ export async function request(path, { method = "GET", body, type, accept, signal
     });
   } catch (error) {
     if (signal?.aborted) throw error;
-    throw new Failure(0, "the server does not answer", "The page tries again by itself.");
+    throw new Failure(0, "the server does not answer");
   }
   if (response.ok) return response;
   const failure = await failureOf(response);
@@ -94,7 +99,8 @@ async function failureOf(response) {
 export async function signOut() {
   try {
     await call("api/v1/web/sessions", { method: "DELETE" });
-  } finally {
-    setToken("");
+  } catch {
+    // Without its token, the session is of no use.
   }
+  setToken("");
 }

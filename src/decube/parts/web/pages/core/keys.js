@@ -3,6 +3,7 @@ import { go } from "./router.js";
 import { has } from "./server.js";
 
 const AFTER_G_MS = 1_000;
+const OFF = "decube.no-shortcuts";
 
 /** @type {[string, string, string][]} the letter after g, the view, and its name */
 export const PLACES = [
@@ -18,27 +19,40 @@ export const PLACES = [
   ["l", "#/leases", "Leases"],
 ];
 
-/** @param {() => void} showHelp */
-export function followKeys(showHelp) {
-  let lastG = 0;
+/** Speech input presses letters too, so users can turn the shortcuts off (WCAG 2.1.4). */
+export function areKeysOn() {
+  return localStorage.getItem(OFF) === null;
+}
+
+/** @param {boolean} isOn */
+export function setKeysOn(isOn) {
+  if (isOn) localStorage.removeItem(OFF);
+  else localStorage.setItem(OFF, "yes");
+}
+
+export function showHelp() {
+  /** @type {HTMLDialogElement} */ (document.getElementById("shortcuts")).showModal();
+}
+
+export function followKeys() {
+  let lastG = Number.NEGATIVE_INFINITY;
   /** @param {KeyboardEvent} event */
   const pressed = (event) => {
     const target = /** @type {HTMLElement} */ (event.target);
     const isTyping =
       /^(INPUT|TEXTAREA|SELECT)$/.test(target.tagName) || target.closest(".terminal") !== null;
     if (event.key === "Escape" && isTyping) target.blur();
-    if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+    if (isTyping || event.ctrlKey || event.metaKey || event.altKey || !areKeysOn()) return;
     const place = PLACES.find(([letter]) => letter === event.key);
     if (place && performance.now() - lastG < AFTER_G_MS) go(addressOf(place[1]));
     else if (event.key === "/") document.getElementById("search")?.focus();
     else if (event.key === "?") showHelp();
     else if (event.key === "j" || event.key === "k") move(event.key === "j" ? 1 : -1);
     else if (event.key !== "g") return;
-    lastG = event.key === "g" ? performance.now() : 0;
+    lastG = event.key === "g" ? performance.now() : Number.NEGATIVE_INFINITY;
     event.preventDefault();
   };
   addEventListener("keydown", pressed);
-  return () => removeEventListener("keydown", pressed);
 }
 
 /** Servers without the Kubernetes API have other pods. @param {string} place */

@@ -1,13 +1,13 @@
 // Kubernetes' API, which the server also serves for this page.
-import { call } from "./api.js";
+import { call, Failure, isRefusal } from "./api.js";
 import { lines } from "./lines.js";
-import { Source } from "./source.js";
+import { Source, shared } from "./source.js";
 
 const METADATA = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
 const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const END = "k8s.io/initial-events-end";
-const GONE = 410;
-const SOURCES_MAX = 20;
+/** A watch with these begins with what exists, up to a bookmark with the annotation `END`. */
+const FROM_NOW = { sendInitialEvents: "true", resourceVersionMatch: "NotOlderThan" };
 
 /**
  * @typedef {object} Kind
@@ -138,27 +138,33 @@ export class Table extends Source {
 
   /** @param {AbortSignal} signal */
   async follow(signal) {
-    const query = new URLSearchParams({ watch: "1", allowWatchBookmarks: "true" });
+    const isNew = !this.revision;
+    const start = isNew ? FROM_NOW : { resourceVersion: this.revision };
+    const query = new URLSearchParams({ watch: "1", allowWatchBookmarks: "true", ...start });
     if (this.selector) query.set("labelSelector", this.selector);
     if (this.fields) query.set("fieldSelector", this.fields);
-    const isNew = !this.revision;
-    if (isNew) {
-      query.set("sendInitialEvents", "true");
-      query.set("resourceVersionMatch", "NotOlderThan");
-    } else {
-      query.set("resourceVersion", this.revision);
+    const batches = lines(`${this.path}?${query}`, { accept: TABLE, signal });
+    try {
+      await this.#watch(batches, isNew ? new Map() : this.rows);
+    } catch (error) {
+      if (isRefusal(error)) this.revision = "";
+      throw error;
     }
-    const rows = isNew ? new Map() : this.rows;
-    for await (const batch of lines(`${this.path}?${query}`, { accept: TABLE, signal })) {
+  }
+
+  /** @param {AsyncGenerator<any[]>} batches @param {Map<string, Row>} rows */
+  async #watch(batches, rows) {
+    for await (const batch of batches) {
       for (const event of batch) {
         if (event.type === "ERROR") {
-          if (event.object.code === GONE) this.revision = "";
+          // The revision is compacted, or it is of a store that was replaced.
+          this.revision = "";
           return;
         }
         this.#apply(event, rows);
       }
       this.failure = null;
-      if (this.isLoaded) this.changed();
+      this.changed();
     }
   }
 
@@ -191,8 +197,8 @@ export class Table extends Source {
   }
 }
 
-/** @type {Map<string, Table>} */
-const tables = new Map();
+/** @type {(name: string, make: () => Table) => Table} */
+const tables = shared();
 
 /**
  * @param {Kind} kind @param {string} [namespace]
@@ -200,14 +206,7 @@ const tables = new Map();
  */
 export function table(kind, namespace = "", selector = "", fields = "") {
   const name = `${pathOf(kind, namespace)}?${selector}&${fields}`;
-  const found = tables.get(name) ?? new Table(kind, namespace, selector, fields);
-  tables.delete(name);
-  tables.set(name, found);
-  for (const [other, { running }] of tables) {
-    if (tables.size <= SOURCES_MAX) break;
-    if (!running) tables.delete(other);
-  }
-  return found;
+  return tables(name, () => new Table(kind, namespace, selector, fields));
 }
 
 /** One object, kept current by a watch. */
@@ -231,25 +230,35 @@ export class One extends Source {
   /** @param {AbortSignal} signal */
   async follow(signal) {
     const options = { signal, accept: this.accept };
-    this.object = await call(pathOf(this.kind, this.namespace, this.name), options);
-    this.isLoaded = true;
-    this.failure = null;
-    this.changed();
+    try {
+      // The audit log has this request with the name of the object.
+      this.#show(await call(pathOf(this.kind, this.namespace, this.name), options));
+    } catch (error) {
+      if (!(this.isLoaded && error instanceof Failure && error.status === 404)) throw error;
+      this.#show(null);
+    }
+    // Not from the revision of the object, which is compacted unless it has just changed.
     const query = new URLSearchParams({
       watch: "1",
       fieldSelector: `metadata.name=${this.name}`,
-      resourceVersion: this.object.metadata.resourceVersion,
       allowWatchBookmarks: "true",
+      ...FROM_NOW,
     });
+    let found = null;
     for await (const batch of lines(`${pathOf(this.kind, this.namespace)}?${query}`, options)) {
       for (const { type, object } of batch) {
         if (type === "ERROR") return;
-        if (type !== "BOOKMARK") this.object = type === "DELETED" ? null : object;
+        if (type !== "BOOKMARK") found = type === "DELETED" ? null : object;
+        this.#show(found);
       }
-      this.changed();
-      if (!this.object) break;
     }
-    // Another object can get this name, but it is not this one.
-    if (!this.object) await new Promise((done) => signal.addEventListener("abort", done));
+  }
+
+  /** @param {any} object */
+  #show(object) {
+    this.object = object;
+    this.isLoaded = true;
+    this.failure = null;
+    this.changed();
   }
 }

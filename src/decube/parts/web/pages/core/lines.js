@@ -3,8 +3,8 @@
 import { base, checkOpen, request } from "./api.js";
 import { headerProtocols } from "./session.js";
 
-/** Whether a proxy on the way refuses WebSockets. */
-let isRefused = false;
+/** Whether WebSockets reach the server, null until that is known. A proxy can refuse them. */
+let arePassed = /** @type {boolean | null} */ (null);
 
 /** @typedef {{accept?: string, signal: AbortSignal}} Options */
 
@@ -18,37 +18,51 @@ function opened(path, { accept, signal }) {
   const address = `${scheme}//${location.host}${base}${path}`;
   const socket = new WebSocket(address, ["decube.stream", ...headerProtocols(accept)]);
   socket.binaryType = "arraybuffer";
-  const close = () => socket.close();
-  signal.addEventListener("abort", close);
   return new Promise((done) => {
+    /** @type {ReadableStreamDefaultController<Uint8Array>} */
+    let controller;
+    // It does not wait for the server's goodbye, which a broken connection never brings.
+    const close = () => {
+      signal.removeEventListener("abort", end);
+      socket.onopen = socket.onmessage = socket.onclose = null;
+      socket.close();
+      done(null);
+    };
+    const end = () => {
+      close();
+      controller.close();
+    };
     const stream = new ReadableStream({
-      start(controller) {
-        socket.onopen = () => done(stream);
-        socket.onmessage = ({ data }) => controller.enqueue(new Uint8Array(data));
-        socket.onclose = () => {
-          signal.removeEventListener("abort", close);
-          controller.close();
-          done(null);
-        };
+      start(own) {
+        controller = own;
       },
       cancel: close,
     });
+    signal.addEventListener("abort", end);
+    socket.onopen = () => done(stream);
+    socket.onmessage = ({ data }) => controller.enqueue(new Uint8Array(data));
+    socket.onclose = end;
   });
 }
 
 /** @param {string} path @param {Options} options @returns {Promise<ReadableStream<Uint8Array>>} */
 async function bodyOf(path, options) {
   checkOpen(path);
-  const stream = isRefused ? null : await opened(path, options);
-  if (stream) return stream;
+  options.signal.throwIfAborted();
+  const stream = arePassed === false ? null : await opened(path, options);
+  if (stream) {
+    arePassed = true;
+    return stream;
+  }
   const response = await request(path, options);
-  // The server answers, so it was not the reason.
-  isRefused = true;
+  // The server answers. After a WebSocket that worked, this only means that it has just returned.
+  arePassed ??= false;
   return /** @type {ReadableStream<Uint8Array>} */ (response.body);
 }
 
 /**
- * Read a stream of JSON lines, as many together as have arrived.
+ * Read a stream of JSON lines, as many together as have arrived. The first batch is empty, and says that
+ * the stream is open.
  * @param {string} path relative to the page
  * @param {Options} options
  * @returns {AsyncGenerator<any[]>}
@@ -57,12 +71,19 @@ export async function* lines(path, options) {
   const reader = (await bodyOf(path, options)).getReader();
   const decoder = new TextDecoder();
   let rest = "";
-  for (;;) {
-    const { value, done } = await reader.read();
-    if (done) return;
-    const parts = (rest + decoder.decode(value, { stream: true })).split("\n");
-    rest = parts.pop() ?? "";
-    const found = parts.filter(Boolean).map((part) => JSON.parse(part));
-    if (found.length) yield found;
+  try {
+    yield [];
+    for (;;) {
+      // A broken stream ends like a closed one: the next request learns the reason.
+      const { value } = await reader.read().catch(() => ({ value: undefined }));
+      options.signal.throwIfAborted();
+      if (!value) return;
+      const parts = (rest + decoder.decode(value, { stream: true })).split("\n");
+      rest = parts.pop() ?? "";
+      const found = parts.filter(Boolean).map((part) => JSON.parse(part));
+      if (found.length) yield found;
+    }
+  } finally {
+    reader.cancel().catch(() => {});
   }
 }

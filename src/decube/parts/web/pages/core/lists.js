@@ -1,7 +1,7 @@
 // Lists of DeCube's own API, read again when the server says that they changed.
 import { call } from "./api.js";
 import { server } from "./server.js";
-import { Source } from "./source.js";
+import { Source, shared } from "./source.js";
 
 const PAGES_MAX = 10;
 /** Lists that show facts of others. */
@@ -35,28 +35,28 @@ export class List extends Source {
     const stops = [this.resource, ...(ALSO[this.resource] ?? [])].map((name) =>
       server.onChange(name, changed),
     );
-    signal.addEventListener("abort", () => wake());
+    signal.addEventListener("abort", changed);
     try {
       while (!signal.aborted) {
         isOld = false;
-        await this.#read(signal);
+        await this.read(signal);
         this.failure = null;
         this.changed();
         if (!isOld) await new Promise((done) => (wake = () => done(undefined)));
       }
     } finally {
+      signal.removeEventListener("abort", changed);
       for (const stop of stops) stop();
     }
   }
 
   /** Read the list now, after a change that the server does not report. */
-  async refresh() {
-    await this.#read(new AbortController().signal);
-    this.changed();
+  refresh() {
+    server.notify(this.resource);
   }
 
   /** @param {AbortSignal} signal */
-  async #read(signal) {
+  async read(signal) {
     /** @type {T[]} */
     const items = [];
     let next = "";
@@ -73,8 +73,8 @@ export class List extends Source {
   }
 }
 
-/** @type {Map<string, List<any>>} */
-const known = new Map();
+/** @type {(name: string, make: () => List<any>) => List<any>} */
+const known = shared();
 
 /**
  * Return the list that all views share.
@@ -83,8 +83,18 @@ const known = new Map();
  * @returns {List<any>}
  */
 export function list(resource, query = "") {
-  const name = `${resource}?${query}`;
-  const found = known.get(name) ?? new List(resource, query);
-  known.set(name, found);
-  return found;
+  return known(`${resource}?${query}`, () => new List(resource, query));
+}
+
+/** The role of the server and its peers, as a list with one item. @extends {List<any>} */
+class Replication extends List {
+  /** @param {AbortSignal} signal */
+  async read(signal) {
+    this.items = [await call("api/v1/replication", { signal })];
+    this.isLoaded = true;
+  }
+}
+
+export function replication() {
+  return known("replication", () => new Replication("replication", ""));
 }

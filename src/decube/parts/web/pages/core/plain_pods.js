@@ -1,6 +1,7 @@
 // Pods of a server without the Kubernetes API, kept current by a watch of the REST API.
+import { isRefusal } from "./api.js";
 import { lines } from "./lines.js";
-import { Source } from "./source.js";
+import { Source, shared } from "./source.js";
 
 /**
  * @typedef {object} PlainPod
@@ -29,7 +30,17 @@ class PlainPods extends Source {
     const query = new URLSearchParams({ watch: "true", namespace: "*" });
     if (this.#version) query.set("resource_version", this.#version);
     const pods = this.#version ? this.#pods : new Map();
-    for await (const batch of lines(`api/v1/pods?${query}`, { signal })) {
+    try {
+      await this.#watch(lines(`api/v1/pods?${query}`, { signal }), pods);
+    } catch (error) {
+      if (isRefusal(error)) this.#version = "";
+      throw error;
+    }
+  }
+
+  /** @param {AsyncGenerator<any[]>} batches @param {Map<string, PlainPod>} pods */
+  async #watch(batches, pods) {
+    for await (const batch of batches) {
       for (const { type, pod, resource_version: version } of batch) {
         if (type === "ERROR") {
           this.#version = "";
@@ -55,4 +66,9 @@ function placeOf({ namespace, name }) {
   return `${namespace}/${name}`;
 }
 
-export const plainPods = new PlainPods();
+/** @type {(name: string, make: () => PlainPods) => PlainPods} */
+const known = shared();
+
+export function plainPods() {
+  return known("", () => new PlainPods());
+}

@@ -1,5 +1,5 @@
 // The page and its filters are in the part of the address after #, so that they can be shared.
-import { useEffect, useState } from "./html.js";
+import { useLayoutEffect, useState } from "./html.js";
 
 /**
  * @typedef {object} Route
@@ -9,9 +9,18 @@ import { useEffect, useState } from "./html.js";
 
 /** @returns {Route} */
 export function route() {
-  const [path, query] = location.hash.replace(/^#\/?/, "").split("?", 2);
-  const parts = (path ?? "").split("/").filter(Boolean);
-  return { path: parts.map(decodeURIComponent), query: new URLSearchParams(query ?? "") };
+  const [path = "", ...query] = location.hash.replace(/^#\/?/, "").split("?");
+  const parts = path.split("/").filter(Boolean);
+  return { path: parts.map(decoded), query: new URLSearchParams(query.join("?")) };
+}
+
+/** A typed address can have a % that encodes nothing. @param {string} part */
+function decoded(part) {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part;
+  }
 }
 
 /**
@@ -33,7 +42,8 @@ export function go(address) {
 /** @returns {Route} */
 export function useRoute() {
   const [current, setCurrent] = useState(route);
-  useEffect(() => {
+  // A normal effect runs after the next frame, and would miss a change until then.
+  useLayoutEffect(() => {
     const follow = () => setCurrent(route());
     addEventListener("hashchange", follow);
     return () => removeEventListener("hashchange", follow);

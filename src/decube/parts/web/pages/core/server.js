@@ -1,9 +1,12 @@
 // The state of the server, and notices that lists changed, from one stream for the whole page.
+import { Failure } from "./api.js";
 import { lines } from "./lines.js";
-import { Source } from "./source.js";
+import { reconnect, Source } from "./source.js";
 
 const SAMPLES_MAX = 300;
 const REVISIONS_MAX = 2_000;
+/** The server sends its state at least every 15 seconds. */
+const SILENCE_MS_MAX = 45_000;
 
 /**
  * @typedef {object} Sample
@@ -26,14 +29,28 @@ class Server extends Source {
 
   /** @param {AbortSignal} signal */
   async follow(signal) {
-    for await (const batch of lines("api/v1/live", { signal })) {
-      this.failure = null;
-      for (const line of batch) {
-        if (line.type === "STATE") this.#keep(line);
-        else for (const name of line.resources) this.#notify(name);
+    let timer = 0;
+    try {
+      for await (const batch of lines("api/v1/live", { signal })) {
+        clearTimeout(timer);
+        timer = setTimeout(() => this.#silent(), SILENCE_MS_MAX);
+        this.failure = null;
+        for (const line of batch) {
+          if (line.type === "STATE") this.#keep(line);
+          else for (const name of line.resources) this.notify(name);
+        }
+        this.changed();
       }
-      this.changed();
+    } finally {
+      clearTimeout(timer);
     }
+  }
+
+  /** A lost network closes no connection, and the other streams are as dead as this one. */
+  #silent() {
+    this.failure = new Failure(0, "the server does not answer");
+    this.changed();
+    reconnect();
   }
 
   /**
@@ -52,8 +69,8 @@ class Server extends Source {
     };
   }
 
-  /** @param {string} resource */
-  #notify(resource) {
+  /** Let all that show a list read it again. @param {string} resource */
+  notify(resource) {
     for (const reader of this.readers.get(resource) ?? []) reader();
   }
 

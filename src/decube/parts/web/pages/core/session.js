@@ -1,8 +1,11 @@
 // The token of this tab. It ends with the tab, and never appears in an address.
+import { useLayoutEffect, useState } from "./html.js";
+
 const NAME = "decube.token";
 
 /** @type {Set<() => void>} */
 const listeners = new Set();
+let changes = 0;
 
 /** @returns {string} "" without a session */
 export function token() {
@@ -13,6 +16,7 @@ export function token() {
 export function setToken(text) {
   if (text) sessionStorage.setItem(NAME, text);
   else sessionStorage.removeItem(NAME);
+  changes += 1;
   for (const listener of [...listeners]) listener();
 }
 
@@ -23,6 +27,13 @@ export function setToken(text) {
 export function onSession(listener) {
   listeners.add(listener);
   return () => void listeners.delete(listener);
+}
+
+/** Draw a view again after each sign-in and sign-out. Returns their number. */
+export function useSession() {
+  const [, draw] = useState(changes);
+  useLayoutEffect(() => onSession(() => draw(changes)), []);
+  return changes;
 }
 
 /** Encode a header as a protocol, because browsers send no headers with WebSockets. @param {string} text */

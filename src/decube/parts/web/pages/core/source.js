@@ -1,5 +1,5 @@
 // Data that changes while it is shown. A source runs while something shows it.
-import { useEffect, useState } from "./html.js";
+import { useLayoutEffect, useState } from "./html.js";
 import { onSession } from "./session.js";
 
 /** Another view often shows the same data in a moment. */
@@ -10,6 +10,17 @@ const HIDDEN_MS = 1_000;
 const DRAWN_MS = 100;
 const AGAIN_MS_MIN = 500;
 const AGAIN_MS_MAX = 10_000;
+const SHARED_MAX = 20;
+
+/** @type {Set<() => void>} restart the running sources */
+const restarts = new Set();
+
+/** Open all streams again. */
+export function reconnect() {
+  for (const restart of [...restarts]) restart();
+}
+
+onSession(reconnect);
 
 export class Source {
   constructor() {
@@ -48,6 +59,7 @@ export class Source {
       this.listeners.delete(listener);
       if (this.listeners.size) return;
       document.removeEventListener("visibilitychange", this.#hidden);
+      clearTimeout(this.hiding);
       this.ending = setTimeout(() => this.#end(), this.isShared ? KEPT_MS : 0);
     };
   }
@@ -75,21 +87,21 @@ export class Source {
   #begin() {
     const running = new AbortController();
     this.running = running;
-    const stop = onSession(() => this.#restart());
-    running.signal.addEventListener("abort", stop);
+    restarts.add(this.#restart);
     void this.#run(running.signal);
   }
 
   #end() {
+    restarts.delete(this.#restart);
     this.running?.abort();
     this.running = null;
   }
 
-  #restart() {
+  #restart = () => {
     this.#end();
-    this.failure = null;
+    if (this.failure?.status !== 0) this.failure = null;
     if (this.listeners.size) this.#begin();
-  }
+  };
 
   /** @param {AbortSignal} signal */
   async #run(signal) {
@@ -98,7 +110,6 @@ export class Source {
       const began = performance.now();
       try {
         await this.follow(signal);
-        this.failure = null;
       } catch (error) {
         if (signal.aborted) return;
         this.failure = /** @type {any} */ (error);
@@ -114,6 +125,28 @@ export class Source {
 }
 
 /**
+ * Return a function that finds the source with a name, or makes it. Of those that no view shows, only
+ * the latest stay, and none after a sign-in or sign-out.
+ * @template {Source} S
+ * @returns {(name: string, make: () => S) => S}
+ */
+export function shared() {
+  /** @type {Map<string, S>} */
+  const known = new Map();
+  onSession(() => known.clear());
+  return (name, make) => {
+    const found = known.get(name) ?? make();
+    known.delete(name);
+    for (const [other, { running }] of known) {
+      if (known.size < SHARED_MAX) break;
+      if (!running) known.delete(other);
+    }
+    known.set(name, found);
+    return found;
+  };
+}
+
+/**
  * Draw a view again whenever a source changes.
  * @template {Source} S
  * @param {S} source
@@ -121,6 +154,7 @@ export class Source {
  */
 export function useSource(source) {
   const [, draw] = useState(0);
-  useEffect(() => source.subscribe(() => draw((count) => count + 1)), [source]);
+  // A normal effect runs after the next frame, and would miss a change until then.
+  useLayoutEffect(() => source.subscribe(() => draw((count) => count + 1)), [source]);
   return source;
 }

@@ -29,7 +29,7 @@ export function count(value) {
 const GOOD =
   /^(running|succeeded|completed?|ready|active|bound|available|healthy|true|connected)$/i;
 const BAD =
-  /fail|error|lost|backoff|crash|oom|notready|unhealthy|evicted|killed|unknown|false|warning|timed|notready|not ready/i;
+  /fail|error|lost|backoff|crash|oom|notready|unhealthy|evicted|killed|unknown|false|warning|timed|not ready/i;
 const BUSY =
   /pending|queued|starting|creating|terminating|progress|waiting|schedulingdisabled|stopping/i;
 
@@ -54,23 +54,29 @@ export function sentence(text) {
 /** @param {{failure: import("../core/api.js").Failure}} props */
 export function Problem({ failure }) {
   return html`<div class="problem" role="alert">
-    <p>${sentence(failure.message)}.</p>
+    <p>${sentence(failure.message).replace(/\.$/, "")}.</p>
     ${failure.hint && html`<p class="soft">${failure.hint}</p>`}
   </div>`;
 }
 
+/** A part of the page is missing. Browsers do not ask for a module a second time. */
+export function NotLoaded() {
+  return html`<div class="problem" role="alert"><p>This part of the page did not load.</p>
+    <p><button onClick=${() => location.reload()}>Load the page again</button></p></div>`;
+}
+
 /**
  * What a view shows instead of data that is missing.
- * @param {{source: any, children?: any}} props
+ * @param {{source: any, tools?: any, children?: any}} props `tools` can ask for other data
  */
-export function Waiting({ source, children }) {
-  if (source.failure?.needsSignIn) return html`<${SignInNote} />`;
+export function Waiting({ source: { failure, isLoaded }, tools, children }) {
+  if (failure?.needsSignIn) return html`<${SignInNote} />`;
+  const hint = failure?.status === 0 ? "The page tries again by itself." : failure?.hint;
+  const problem = failure && html`<${Problem} failure=${{ message: failure.message, hint }} />`;
   // What is shown stays, with its terminals and texts, while the connection is interrupted.
-  if (source.isLoaded) {
-    return html`${source.failure && html`<${Problem} failure=${source.failure} />`}${children}`;
-  }
-  if (source.failure) return html`<${Problem} failure=${source.failure} />`;
-  return html`<p class="soft loading">Loading…</p>`;
+  if (isLoaded && failure?.status !== 403) return html`${problem}${children}`;
+  if (!failure) return html`<p class="soft loading">Loading…</p>`;
+  return html`${problem}${tools && html`<div class="filters">${tools}</div>`}`;
 }
 
 /** The sign-in, which comes back to this view. */

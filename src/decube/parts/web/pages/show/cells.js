@@ -55,7 +55,7 @@ export function columnOf({ name, priority }, place) {
   if (name === "Restarts") return { name, isExtra, value, cell: (row) => restarts(row, place) };
   if (name === "Object") return { name, isExtra, value, cell: (row) => about(row, place) };
   if (!STATES.includes(name)) return { name, isExtra, value };
-  const isState = name !== "Reason";
+  const isState = name !== "Type";
   return { name, isExtra, isState, value, cell: (row) => html`<${State}>${row.cells[place]}<//>` };
 }
 

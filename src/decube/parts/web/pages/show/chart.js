@@ -44,9 +44,10 @@ export function Chart({ title, times, lines, format }) {
     addEventListener("resize", resize);
     void import("../libraries/uplot.js").then(({ default: Plot }) => {
       if (isGone || !box.current) return;
+      // Colours are read for each drawing, because systems change to dark in the evening.
       const axis = {
-        stroke: colour("--soft"),
-        grid: { stroke: colour("--line"), width: 1 },
+        stroke: () => colour("--soft"),
+        grid: { stroke: () => colour("--line"), width: 1 },
         ticks: { show: false },
       };
       const options = {
@@ -58,7 +59,7 @@ export function Chart({ title, times, lines, format }) {
           {},
           ...lines.map((line) => ({
             label: line.name,
-            stroke: colour(line.colour),
+            stroke: () => colour(line.colour),
             width: 1.5,
             points: { show: false },
           })),

@@ -1,17 +1,35 @@
 // Text that arrives in pieces, with a search. Only the end of a long log stays in the page.
 
-import { request } from "../core/api.js";
+import { Failure, request } from "../core/api.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../core/html.js";
 import { Problem } from "./basics.js";
 
 const LINES_MAX = 5_000;
+/** Progress bars write one line without an end. */
+const LINE_LENGTH_MAX = 16_384;
 const DRAW_MS = 100;
+const CONTROL_PICTURES = 0x2400;
+
+/**
+ * Return a line without colours, with the last state of a progress bar, and with visible control characters.
+ * @param {string} line
+ */
+function readable(line) {
+  if (!/\p{Cc}/u.test(line)) return line;
+  const last = line.split("\r").findLast(Boolean) ?? "";
+  return last
+    .replace(/[^\P{Cc}\t]/gu, (one) =>
+      one < " " ? String.fromCharCode(CONTROL_PICTURES + one.charCodeAt(0)) : "\ufffd",
+    )
+    .replace(/␛\[[0-9;]*[mK]/g, "");
+}
 
 /** @param {{path: string, name: string}} props `path` answers with text, and can go on for ever */
 export function Log({ path, name }) {
   const [lines, setLines] = useState(/** @type {string[]} */ ([]));
   const [failure, setFailure] = useState(/** @type {any} */ (null));
   const [isOpen, setIsOpen] = useState(true);
+  const [attempt, setAttempt] = useState(0);
   const [search, setSearch] = useState("");
   const box = useRef(/** @type {HTMLPreElement | null} */ (null));
   const isAtEnd = useRef(true);
@@ -20,16 +38,22 @@ export function Log({ path, name }) {
     const running = new AbortController();
     /** @type {string[]} */
     let kept = [""];
+    setFailure(null);
+    setIsOpen(true);
     const timer = setInterval(() => setLines(kept), DRAW_MS);
     const follow = async () => {
       const response = await request(path, { signal: running.signal, accept: "*/*" });
       const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).getReader();
       const decoder = new TextDecoder();
       for (;;) {
-        const { value, done } = await reader.read();
+        const { value, done } = await reader.read().catch(() => {
+          throw new Failure(0, "the connection to the server broke");
+        });
         if (done) return;
         const [first, ...more] = decoder.decode(value, { stream: true }).split("\n");
-        kept = [...kept.slice(0, -1), (kept.at(-1) ?? "") + first, ...more].slice(-LINES_MAX);
+        const added = [(kept.at(-1) ?? "") + first, ...more];
+        const cut = added.map((line) => line.slice(-LINE_LENGTH_MAX));
+        kept = [...kept.slice(0, -1), ...cut].slice(-LINES_MAX);
       }
     };
     follow()
@@ -44,23 +68,24 @@ export function Log({ path, name }) {
       running.abort();
       clearInterval(timer);
     };
-  }, [path]);
+  }, [path, attempt]);
   useLayoutEffect(() => {
     if (box.current && isAtEnd.current) box.current.scrollTop = box.current.scrollHeight;
   }, [lines, search]);
 
   const isCut = lines.length >= LINES_MAX;
   const wanted = search.toLowerCase();
-  const shown = wanted ? lines.filter((line) => line.toLowerCase().includes(wanted)) : lines;
+  const shown = lines.map(readable).filter((line) => line.toLowerCase().includes(wanted));
   const scrolled = ({ target }) => {
     isAtEnd.current = target.scrollHeight - target.scrollTop - target.clientHeight < 30;
   };
   return html`
     <div class="filters">
-      <input type="search" placeholder="Search" aria-label="Search the log" value=${search}
+      <input type="search" id="search" placeholder="Search  /" aria-label="Search the log" value=${search}
         onInput=${(event) => setSearch(event.target.value)} />
       <span class="soft">${isOpen ? "live" : !failure && "complete"}
         ${isCut && `, the last ${LINES_MAX} lines`}</span>
+      ${!isOpen && html`<button onClick=${() => setAttempt(attempt + 1)}>Read again</button>`}
     </div>
     ${failure && html`<${Problem} failure=${failure} />`}
     <pre class="log" hidden=${failure && lines.join("") === ""} ref=${box} onScroll=${scrolled} tabindex="0" role="log"

@@ -2,8 +2,10 @@
 // the current view, the state of the server, and who is signed in.
 import { call, signOut } from "../core/api.js";
 import { html, render, useEffect, useState } from "../core/html.js";
+import { showHelp } from "../core/keys.js";
+import { useRoute } from "../core/router.js";
 import { server, troubleOf } from "../core/server.js";
-import { onSession, token } from "../core/session.js";
+import { token, useSession } from "../core/session.js";
 import { useSource } from "../core/source.js";
 import { signInAddress } from "./basics.js";
 
@@ -39,6 +41,7 @@ export function markView(here) {
 /** Add what changes to the navigation. */
 export function startSide() {
   toggle.addEventListener("click", () => open(toggle.getAttribute("aria-expanded") !== "true"));
+  side.querySelector(".help")?.addEventListener("click", showHelp);
   document.querySelector(".skip")?.addEventListener("click", (event) => {
     event.preventDefault();
     document.getElementById("main")?.focus();
@@ -58,7 +61,7 @@ function State() {
   const trouble = state ? troubleOf(state) : "";
   const name = state?.node.node_id ?? document.body.dataset.node;
   // Strangers may see no state while access control is on.
-  if (failure?.needsSignIn) return html`<a href="#/">${name}</a>`;
+  if (failure?.status === 401 || failure?.status === 403) return html`<a href="#/">${name}</a>`;
   const word = failure ? "No answer" : trouble ? "Unhealthy" : "Healthy";
   return html`<a href="#/" title=${trouble}>
     <strong class=${word === "Healthy" ? "good" : "bad"}>${word}</strong> ${name}</a>`;
@@ -66,13 +69,20 @@ function State() {
 
 /** Who is signed in. */
 function Session() {
-  const [used, setUsed] = useState(token);
+  useSession();
+  // The sign-in returns to the current view.
+  useRoute();
+  const used = token();
+  const isReached = !useSource(server).failure;
   const [user, setUser] = useState(/** @type {any} */ (null));
-  useEffect(() => onSession(() => setUsed(token())), []);
+  useEffect(() => setUser(null), [used]);
   useEffect(() => {
-    setUser(null);
-    if (used) call("api/v1/access/user").then(setUser, () => {});
-  }, [used]);
+    if (!used || !isReached) return;
+    call("api/v1/access/user").then(
+      (found) => token() === used && setUser(found),
+      () => {},
+    );
+  }, [used, isReached]);
   if (!used) return html`<a href=${signInAddress()}>Sign in</a>`;
   return html`${user && html`<${User} user=${user} />`}
     <button onClick=${() => void signOut()}>Sign out</button>`;

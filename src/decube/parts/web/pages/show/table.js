@@ -86,9 +86,9 @@ export function DataTable(props) {
 
 /** On a phone only the first columns are visible. @template T @param {Column<T>[]} columns */
 function inOrder(columns) {
-  const place = columns.findIndex((column) => column.isState);
-  if (place < 1 || !isNarrow()) return columns;
-  return [columns[0], columns[place], ...columns.slice(1).filter((one) => one !== columns[place])];
+  if (!isNarrow()) return columns;
+  const rankOf = (one) => (one.isState ? 0 : one.name === "Namespace" ? 2 : 1);
+  return [...columns.slice(0, 1), ...columns.slice(1).sort((a, b) => rankOf(a) - rankOf(b))];
 }
 
 /** A column with ages, which sorts the newest first. */
@@ -125,5 +125,5 @@ function sortOf(text) {
 
 /** @param {number} found @param {number} all */
 function countOf(found, all) {
-  return found === all ? `${all}` : `${found} of ${all}`;
+  return `${found === all ? "" : `${found} of `}${all} ${all === 1 ? "row" : "rows"}`;
 }

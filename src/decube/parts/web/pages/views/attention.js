@@ -1,9 +1,9 @@
-// What needs somebody now: pods, nodes, etcd clusters and runs, each with the reason.
+// What needs somebody now: pods, nodes, peers, etcd clusters and runs, each with the reason.
 import { html, useMemo } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
-import { list } from "../core/lists.js";
+import { list, replication } from "../core/lists.js";
 import { to } from "../core/router.js";
-import { has } from "../core/server.js";
+import { has, server, troubleOf as serverTroubleOf } from "../core/server.js";
 import { useSource } from "../core/source.js";
 import { count, State, sentence } from "../show/basics.js";
 import { Reason } from "../show/reason.js";
@@ -39,7 +39,9 @@ function podProblems(troubles) {
   for (const one of troubles) {
     const { metadata } = one.row;
     const id = `${metadata.ownerReferences?.[0]?.uid ?? metadata.uid} ${one.trouble}`;
-    groups.set(id, [...(groups.get(id) ?? []), one]);
+    const group = groups.get(id) ?? [];
+    group.push(one);
+    groups.set(id, group);
   }
   return [...groups].map(([id, all]) => {
     const [{ row, trouble }] = all;
@@ -141,6 +143,21 @@ function OfStore() {
   return html`<${Rows} problems=${useClusterProblems()} more=${to(["clusters"])} />`;
 }
 
+function OfPeers() {
+  const [{ peers = [] } = {}] = useSource(replication()).items;
+  const problems = peers
+    .filter((one) => !one.connected)
+    .map((one) => ({
+      id: one.address,
+      kind: "Peer",
+      name: one.node_id || one.address,
+      href: to(["standbys"]),
+      state: "not connected",
+      why: sentence(one.error),
+    }));
+  return html`<${Rows} problems=${problems} more=${to(["standbys"])} />`;
+}
+
 function OfJobs() {
   return html`<${Rows} problems=${useRunProblems()} more=${to(["runs"], { q: "failed" })} />`;
 }
@@ -164,12 +181,14 @@ function Calm() {
     ...(has("jobs") ? [list("runs")] : []),
   ];
   const isKnown = sources.map(useSource).every((one) => one.isLoaded && !one.failure);
-  return isKnown && html`<p class="calm">Nothing needs attention.</p>`;
+  const isWell = !useSource(server).failure && !serverTroubleOf(server.state);
+  return isKnown && isWell && html`<p class="calm">Nothing needs attention.</p>`;
 }
 
 /** All problems with their reasons. */
 export function Attention() {
   return html`<section class="attention"><h2>Needs attention</h2><ul>
+    ${server.state.node.role !== "none" && html`<${OfPeers} />`}
     <${OfStore} />${has("kubernetes") && html`<${OfCluster} />`}${has("jobs") && html`<${OfJobs} />`}
   </ul><${Calm} key=${document.body.dataset.apis} /></section>`;
 }

@@ -23,7 +23,7 @@ export function Jobs() {
       cell: (one) => html`<${LastRun} run=${lastOf(one)} />`,
     },
     { name: "Description", value: (one) => one.description },
-    { name: "Runs", value: (one) => one.image_name || one.command.join(" ") },
+    { name: "Image or command", value: (one) => one.image_name || one.command.join(" ") },
   ];
   return html`<${Heading} title="Jobs" />
     <${Waiting} source=${jobs}>
@@ -57,12 +57,14 @@ export function Job({ path: [name] }) {
 /** @param {{job: any}} props */
 function RunForm({ job }) {
   const [failure, setFailure] = useState(/** @type {any} */ (null));
+  const [isBusy, setIsBusy] = useState(false);
   const parameters = job.env_vars.args ?? [];
   /** @param {SubmitEvent} event */
   const submit = async (event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
     const filled = [...form].filter(([, value]) => value !== "");
+    setIsBusy(true);
     try {
       const { run } = await call("api/v1/runs", {
         method: "POST",
@@ -71,6 +73,7 @@ function RunForm({ job }) {
       go(to(["runs", run.id]));
     } catch (error) {
       setFailure(error);
+      setIsBusy(false);
     }
   };
   return html`<form class="fields" onSubmit=${submit}>
@@ -79,7 +82,7 @@ function RunForm({ job }) {
       <${Field} parameter=${one} />
       <small class="soft">${one.description}</small></label>`,
     )}
-    <button class="primary">Run</button>
+    <button class="primary" disabled=${isBusy}>Run</button>
     ${failure && html`<${Problem} failure=${failure} />`}
   </form>`;
 }
@@ -93,7 +96,7 @@ function Field({ parameter }) {
       (value) => html`<option key=${value} selected=${value === usual}>${value}</option>`,
     )}</select>`;
   }
-  return html`<input name=${name} required=${required} value=${usual} autocomplete="off"
+  return html`<input name=${name} required=${required} defaultValue=${usual} autocomplete="off"
     type=${secret ? "password" : "text"} pattern=${pattern || undefined} />`;
 }
 

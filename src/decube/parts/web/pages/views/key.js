@@ -6,7 +6,7 @@ import { timeOf } from "../core/revisions.js";
 import { to } from "../core/router.js";
 import { server } from "../core/server.js";
 import { useSource } from "../core/source.js";
-import { Facts, Heading, Problem, size } from "../show/basics.js";
+import { Facts, Heading, Problem, SignInNote, size } from "../show/basics.js";
 import { Age } from "../show/time.js";
 
 const HISTORY_MAX = 20;
@@ -32,7 +32,9 @@ async function history(key, known) {
     );
     // Earlier versions were compacted.
     if (!one) break;
-    if (known[0]?.mod_revision === one.mod_revision) return [...found, ...known];
+    if (known[0]?.mod_revision === one.mod_revision) {
+      return [...found, ...known].slice(0, HISTORY_MAX);
+    }
     found.push(one);
     if (one.version === 1) break;
     // Before this revision, the previous version was current.
@@ -46,14 +48,23 @@ export function Key({ path: [key] }) {
   const [versions, setVersions] = useState(/** @type {Version[]} */ ([]));
   const [chosen, setChosen] = useState(0);
   const [failure, setFailure] = useState(/** @type {any} */ (null));
-  const revision = useSource(server).state?.store.revision ?? 0;
+  const { state, failure: silence } = useSource(server);
   useSource(list("snapshots"));
   useEffect(() => {
-    history(key, versions).then((found) => {
-      setVersions(found);
-      setFailure(null);
-    }, setFailure);
-  }, [key, revision]);
+    let isOld = false;
+    history(key, versions).then(
+      (found) => {
+        // A late answer is still the best one, unless a newer one was faster.
+        setVersions((now) => (isOld && now[0]?.mod_revision > found[0].mod_revision ? now : found));
+        setFailure(null);
+      },
+      (error) => isOld || setFailure(error),
+    );
+    return () => {
+      isOld = true;
+    };
+  }, [key, state?.store.revision, !silence]);
+  if (failure?.needsSignIn) return html`<${Heading} title=${key} /><${SignInNote} />`;
   const shown = versions.find((one) => one.mod_revision === chosen) ?? versions[0];
   return html`<nav class="path"><a href=${to(["keys"])}>Keys</a></nav><${Heading} title=${key} />
     ${failure && html`<${Problem} failure=${failure} />`}
@@ -61,7 +72,10 @@ export function Key({ path: [key] }) {
       shown &&
       html`
       <${Facts} facts=${[
-        ["Version", `${shown.version}${shown === versions[0] ? ", the current one" : ""}`],
+        [
+          "Version",
+          `${shown.version}${shown === versions[0] && !failure ? ", the current one" : ""}`,
+        ],
         ["Written", html`<${Time} revision=${shown.mod_revision} />`],
         ["Size", size(shown.size)],
         ["Lease", shown.lease],
@@ -98,7 +112,10 @@ function startOf({ value, encoding }) {
 function pretty({ value, encoding }) {
   if (encoding === "base64") return `(not text, in base64)\n${value}`;
   try {
-    return JSON.stringify(JSON.parse(value), null, 2);
+    const parsed = JSON.parse(value);
+    // Parsing rounds long numbers and drops repeated names, which would show another value.
+    const compact = value.replace(/("(?:[^"\\]|\\.)*")|\s+/g, "$1");
+    return JSON.stringify(parsed) === compact ? JSON.stringify(parsed, null, 2) : value;
   } catch {
     return value;
   }

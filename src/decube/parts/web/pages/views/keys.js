@@ -4,7 +4,7 @@ import { html, useEffect, useRef, useState } from "../core/html.js";
 import { setQuery, to } from "../core/router.js";
 import { server } from "../core/server.js";
 import { useSource } from "../core/source.js";
-import { Heading, Problem } from "../show/basics.js";
+import { Heading, Problem, SignInNote } from "../show/basics.js";
 import { DataTable } from "../show/table.js";
 
 const LIMIT = 1_000;
@@ -56,7 +56,7 @@ export function Keys({ query }) {
       setPage({ ...found, keys: [...(before?.keys ?? []), ...found.keys] });
       setFailure(null);
     } catch (error) {
-      setFailure(error);
+      if (wanted.current === name) setFailure(error);
     }
   };
   useEffect(() => {
@@ -68,13 +68,20 @@ export function Keys({ query }) {
     if (!page || page.keys.length > LIMIT || page.revision >= revision) return undefined;
     const timer = setTimeout(() => void load(), AGAIN_MS);
     return () => clearTimeout(timer);
-  }, [page, revision > (page?.revision ?? 0)]);
+  }, [page, revision > (page?.revision ?? 0), prefix, isWhole]);
+  useEffect(() => {
+    if (failure?.status !== 0 && !(failure?.status >= 500)) return undefined;
+    const timer = setTimeout(() => void load(), AGAIN_MS);
+    return () => clearTimeout(timer);
+  }, [failure, prefix, isWhole]);
+  if (failure?.needsSignIn) return html`<${Heading} title="Keys" /><${SignInNote} />`;
   const tools = html`<input type="text" placeholder="Prefix" aria-label="Prefix of the keys"
       value=${prefix} onInput=${(event) => setQuery({ prefix: event.target.value })} />
     <label><input type="checkbox" checked=${isWhole}
       onChange=${() => setQuery({ own: isWhole ? "" : "yes" })} /> also DeCube's own</label>`;
   return html`<${Heading} title="Keys" />
     ${failure && html`<${Problem} failure=${failure} />`}
+    ${failure && !page && html`<div class="filters">${tools}</div>`}
     ${
       page &&
       html`

@@ -16,7 +16,10 @@ import { Terminal } from "./terminal.js";
 export function ObjectPage({ path: [group, resource, place, name], query }) {
   useSource(kinds);
   const kind = kinds.find(resource, group === "core" ? "" : group);
-  if (!kind) return html`<${Heading} title=${name} /><${Waiting} source=${kinds} />`;
+  if (!kind || !name) {
+    return html`<${Heading} title=${name ?? resource} /><${Waiting} source=${kinds}>
+      <div class="note">There is no such object.</div><//>`;
+  }
   return html`<${Known} key=${[group, resource, place, name].join("/")} kind=${kind}
     namespace=${place === "-" ? "" : place} name=${name} tab=${query.get("tab") ?? ""} />`;
 }

@@ -44,14 +44,16 @@ function OfKind({ kind, query }) {
       isOnlyBad ? troublesOf(found.list, found.columns, now).map(({ row }) => row) : found.list,
     [found.list, isOnlyBad, now],
   );
+  // With `value`, each change of the list would replace what is typed and not entered yet.
   const tools = html`
     ${
       kind.isNamespaced &&
-      html`<input type="text" placeholder="All namespaces" aria-label="Namespace" value=${namespace}
+      html`<input type="text" placeholder="All namespaces" aria-label="Namespace"
+      key=${`namespace ${namespace}`} defaultValue=${namespace}
       onChange=${(event) => setQuery({ namespace: event.target.value.trim() })} />`
     }
     <input type="text" placeholder="Labels: app=web" aria-label="Label selector"
-      value=${selector}
+      key=${`labels ${selector}`} defaultValue=${selector}
       onChange=${(event) => setQuery({ labels: event.target.value.trim() })} />
     ${
       isPods &&
@@ -60,7 +62,7 @@ function OfKind({ kind, query }) {
     }`;
   return html`
     <${Heading} title=${plural(kind)} />
-    <${Waiting} source=${found}>
+    <${Waiting} source=${found} tools=${tools}>
       <${ObjectTable} kind=${kind} definitions=${found.columns} rows=${rows} tools=${tools}
         empty=${isOnlyBad ? "All pods are healthy." : undefined} />
     <//>`;
@@ -88,7 +90,7 @@ export function ObjectTable({ kind, definitions, rows, tools, empty }) {
 /** @param {{kind: string, resource: string}} kind */
 export function plural({ kind, resource }) {
   if (kind.endsWith("s")) return resource.endsWith("ses") ? `${kind}es` : kind;
-  return `${kind.replace(/y$/, "ie")}s`;
+  return `${kind.replace(/([^aeiou])y$/, "$1ie")}s`;
 }
 
 /** @param {{name: string, priority: number}[]} definitions @param {boolean} isNamespaced */

@@ -1,7 +1,7 @@
 // The first page: whether all is well, and if not, what needs somebody and why.
 import { html } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
-import { list } from "../core/lists.js";
+import { list, replication } from "../core/lists.js";
 import { plainPods } from "../core/plain_pods.js";
 import { to } from "../core/router.js";
 import { has, server, troubleOf as serverTroubleOf } from "../core/server.js";
@@ -20,7 +20,6 @@ import { Chart } from "../show/chart.js";
 import { Age, useNow } from "../show/time.js";
 import { Attention, failedRuns, usePodCount } from "./attention.js";
 import { nameOf, troubleOf } from "./clusters.js";
-import { useReplication } from "./standbys.js";
 
 const STEP_MS = 10_000;
 /** The lines of a list in a card. */
@@ -88,7 +87,8 @@ function Store({ state }) {
   const snapshots = useSource(list("snapshots"));
   const [last] = snapshots.items.filter((one) => one.status === "completed");
   const { store, quota_bytes: quota } = state;
-  const snapshot = last ? html`<${Age} of=${last.created_at} /> ago` : "none yet";
+  const none = snapshots.isLoaded ? "none yet" : "";
+  const snapshot = last ? html`<${Age} of=${last.created_at} /> ago` : none;
   if (!("revision" in store)) {
     return html`<${Card} title="Store" href=${to(["keys"])}>
       <${Facts} facts=${[["Data", "in an etcd cluster"], ["Last snapshot", snapshot]]} /><//>`;
@@ -111,7 +111,7 @@ function Store({ state }) {
 }
 
 function Peers() {
-  const { found } = useReplication();
+  const [found] = useSource(replication()).items;
   return html`<${Card} title="Standbys" href=${to(["standbys"])}>
     <ul class="list">${found?.peers.map(
       (one) => html`<li key=${one.address}>${one.node_id || one.address}
@@ -172,8 +172,9 @@ function Pods() {
 
 /** Pods of a server without the Kubernetes API. */
 function OtherPods() {
-  const { list: pods } = useSource(plainPods);
-  return html`<${Card} title="Pods" href=${to(["pods"])} source=${plainPods}>
+  const source = useSource(plainPods());
+  const pods = source.list;
+  return html`<${Card} title="Pods" href=${to(["pods"])} source=${source}>
     <p class="figure">${count(pods.length)}</p>
     <${States} states=${pods.map((one) => one.status)} /><//>`;
 }

@@ -31,10 +31,10 @@ const COLUMNS = [
 ];
 
 export function PlainPods() {
-  useSource(plainPods);
+  const source = useSource(plainPods());
   return html`<${Heading} title="Pods" />
-    <${Waiting} source=${plainPods}>
-      <${DataTable} name="plain-pods" columns=${COLUMNS} rows=${plainPods.list}
+    <${Waiting} source=${source}>
+      <${DataTable} name="plain-pods" columns=${COLUMNS} rows=${source.list}
         keyOf=${(one) => one.uid} linkOf=${placeOf}
         empty=${html`There are no pods. <code>decube pods create web</code> makes one.`} />
     <//>`;
@@ -42,11 +42,11 @@ export function PlainPods() {
 
 /** @param {{path: string[]}} props */
 export function PlainPod({ path: [namespace, name] }) {
-  const { list } = useSource(plainPods);
-  const pod = list.find((one) => one.namespace === namespace && one.name === name);
+  const source = useSource(plainPods());
+  const pod = source.list.find((one) => one.namespace === namespace && one.name === name);
   return html`<nav class="path"><a href=${to(["pods"])}>Pods</a> in ${namespace}</nav>
     <${Heading} title=${name} />
-    <${Waiting} source=${plainPods}>
+    <${Waiting} source=${source}>
       ${
         pod
           ? html`<${Facts} facts=${[

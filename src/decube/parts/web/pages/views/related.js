@@ -143,7 +143,7 @@ function Drawing({ columns }) {
   const width = columns.length * (WIDTH + GAP) - GAP;
   const height = rows * STEP;
   return html`<div class="diagram" tabindex="0" role="region" aria-label="Related objects">
-    <svg viewBox="0 0 ${width} ${height}" width=${width} height=${height} role="img"
+    <svg viewBox="0 0 ${width} ${height}" width=${width} height=${height} role="group"
       aria-label="Diagram of related objects">
       ${columns.flat().flatMap((box) =>
         box.from

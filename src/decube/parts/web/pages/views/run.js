@@ -17,10 +17,10 @@ export function Run({ path: [id] }) {
   const [failure, setFailure] = useState(/** @type {any} */ (null));
   const [old, setOld] = useState(/** @type {any} */ (null));
   const run = runs.items.find((one) => one.id === id) ?? old;
+  const path = `api/v1/runs/${encodeURIComponent(id)}`;
   useEffect(() => {
     // The list has only the latest runs.
-    if (runs.isLoaded && !run)
-      call(`api/v1/runs/${id}`).then((found) => setOld(found.run), setFailure);
+    if (runs.isLoaded && !run) call(path).then((found) => setOld(found.run), setFailure);
   }, [runs.isLoaded, !run]);
   if (!run) {
     return html`<${Heading} title="Run ${id}" />
@@ -29,14 +29,14 @@ export function Run({ path: [id] }) {
   /** @param {string} action */
   const act = async (action) => {
     try {
-      const answer = await call(`api/v1/runs/${id}/${action}`, { method: "POST" });
+      const answer = await call(`${path}/${action}`, { method: "POST" });
       setFailure(null);
       if (action === "retry") go(to(["runs", answer.run.id]));
     } catch (error) {
       setFailure(error);
     }
   };
-  const log = `api/v1/runs/${id}/log?follow=true`;
+  const log = `${path}/log?follow=true`;
   const isOver = OVER.includes(run.state);
   return html`
     <nav class="path"><a href=${to(["jobs", run.job])}>${run.job}</a></nav>

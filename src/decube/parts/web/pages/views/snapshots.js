@@ -75,7 +75,7 @@ export function Snapshots() {
       setResult({ failure });
     }
     setActivity(null);
-    void source.refresh();
+    source.refresh();
   };
   /** Wait for the answer of an action, and show its progress until then. */
   const answerOf = (snapshot, action, show) => {
@@ -170,7 +170,7 @@ function Confirm({ snapshot, restore, close }) {
   return html`<div class="note danger" role="alertdialog" aria-label="Restore ${name}">
     <h2>Restore ${name}?</h2>
     <p>All data becomes as it was on ${new Date(snapshot.created_at).toLocaleString()}.
-      ${lost > 0 && html` <strong>About ${count(lost)} later changes will be lost.</strong>`}
+      ${" "}<strong>${lost > 0 ? `About ${count(lost)}` : "All"} later changes will be lost.</strong>
       ${" "}Watches start again, and leases get their full time.</p>
     <p><button class="danger" onClick=${restore}>Replace all data</button>
       ${" "}<button onClick=${close} ref=${focused}>Keep the data</button></p>

@@ -1,29 +1,13 @@
 // The role of this server in replication, and its peers.
-import { call } from "../core/api.js";
-import { html, useEffect, useState } from "../core/html.js";
-import { server } from "../core/server.js";
+import { html } from "../core/html.js";
+import { replication } from "../core/lists.js";
 import { useSource } from "../core/source.js";
-import { Facts, Heading, Problem, State } from "../show/basics.js";
-
-/** The role of the server and its peers, read again when its state moves. */
-export function useReplication() {
-  const { state } = useSource(server);
-  const [found, setFound] = useState(/** @type {any} */ (null));
-  const [failure, setFailure] = useState(/** @type {any} */ (null));
-  const { node, store } = state ?? {};
-  useEffect(() => {
-    call("api/v1/replication").then((answer) => {
-      setFound(answer);
-      setFailure(null);
-    }, setFailure);
-  }, [node?.role, node?.term, node?.lag_seconds, store?.revision]);
-  return { found, failure };
-}
+import { Facts, Heading, State, Waiting } from "../show/basics.js";
 
 export function Standbys() {
-  const { found, failure } = useReplication();
-  return html`<${Heading} title="Standbys" />
-    ${failure && html`<${Problem} failure=${failure} />`}
+  const source = useSource(replication());
+  const [found] = source.items;
+  return html`<${Heading} title="Standbys" /><${Waiting} source=${source}>
     ${found?.role === "none" && html`<div class="note">This server has no standbys.</div>`}
     ${
       found &&
@@ -44,5 +28,5 @@ export function Standbys() {
         <span class="soft">${one.role}, revision ${one.revision},
           ${one.lag_seconds.toFixed(1)} s after its primary</span> ${one.error}</li>`,
       )}</ul>`
-    }`;
+    }<//>`;
 }

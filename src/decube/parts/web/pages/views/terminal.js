@@ -4,6 +4,7 @@ import { base, request } from "../core/api.js";
 import { html, useEffect, useRef, useState } from "../core/html.js";
 import { PODS, pathOf } from "../core/kubernetes.js";
 import { headerProtocols } from "../core/session.js";
+import { NotLoaded } from "../show/basics.js";
 
 const SHELL = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
 // Kubernetes' protocol: each message starts with the number of its channel.
@@ -12,6 +13,20 @@ const INPUT = 0,
   ERRORS = 2,
   RESULT = 3,
   SIZE = 4;
+
+const FONT = "monospace";
+const FONT_PX = 13;
+const SCROLLBAR_PX = 16;
+const ROWS = 24;
+
+/** Give a terminal the columns that fit into its box. @param {any} screen @param {HTMLElement} box */
+function fit(screen, box) {
+  const context = document.createElement("canvas").getContext("2d");
+  if (!context) return;
+  context.font = `${FONT_PX}px ${FONT}`;
+  const columns = (box.clientWidth - SCROLLBAR_PX) / context.measureText("W").width;
+  screen.resize(Math.max(2, Math.floor(columns)), ROWS);
+}
 
 /** The terminal adds styles, which the policy of the page allows only with its nonce. */
 function allowStyles() {
@@ -30,20 +45,20 @@ export function Terminal({ pod }) {
   const names = pod.spec.containers.map((one) => one.name);
   const [container, setContainer] = useState(names[0]);
   const [isOpen, setIsOpen] = useState(false);
+  const [hasFailed, setHasFailed] = useState(false);
   useEffect(() => {
     if (!isOpen) return undefined;
     /** @type {() => void} */
     let close = () => {};
     let isGone = false;
-    void import("../libraries/xterm.js").then(({ Terminal: Screen }) => {
-      if (!isGone && box.current)
-        close = connect(
-          new Screen({ cursorBlink: true, fontSize: 13 }),
-          box.current,
-          pod,
-          container,
-        );
-    });
+    import("../libraries/xterm.js").then(
+      ({ Terminal: Screen }) => {
+        if (isGone || !box.current) return;
+        const screen = new Screen({ cursorBlink: true, fontSize: FONT_PX, fontFamily: FONT });
+        close = connect(screen, box.current, pod, container);
+      },
+      () => setHasFailed(true),
+    );
     return () => {
       isGone = true;
       close();
@@ -56,7 +71,9 @@ export function Terminal({ pod }) {
         ${names.map((name) => html`<option key=${name}>${name}</option>`)}</select></label>
       <button class="primary" onClick=${() => setIsOpen(!isOpen)}>
         ${isOpen ? "Close" : "Open a shell"}</button>
+      ${isOpen && html`<span class="soft"><kbd>Shift</kbd> <kbd>Tab</kbd> leaves the terminal</span>`}
     </div>
+    ${hasFailed && html`<${NotLoaded} />`}
     <div class="terminal" ref=${box}></div>`;
 }
 
@@ -72,6 +89,11 @@ function connect(screen, box, pod, container) {
     document.head.append(link);
   }
   screen.open(box);
+  const refit = () => fit(screen, box);
+  refit();
+  addEventListener("resize", refit);
+  // The shell takes all other keys, and the keyboard needs a way out (WCAG 2.1.2).
+  screen.attachCustomKeyEventHandler(({ key, shiftKey }) => !(key === "Tab" && shiftKey));
   screen.focus();
   const query = new URLSearchParams({ container, stdin: "true", stdout: "true", tty: "true" });
   for (const word of SHELL) query.append("command", word);
@@ -94,6 +116,7 @@ function connect(screen, box, pod, container) {
   const early = [];
   const resize = () => send(SIZE, JSON.stringify({ Width: screen.cols, Height: screen.rows }));
   let wasOpen = false;
+  let isGone = false;
   socket.addEventListener("open", () => {
     wasOpen = true;
     resize();
@@ -110,9 +133,15 @@ function connect(screen, box, pod, container) {
     }
   });
   socket.addEventListener("close", async ({ reason }) => {
+    if (isGone) return;
     // Browsers hide why a connection was refused, but a normal request learns it.
-    const why = wasOpen ? reason : await request(path).then(String, (error) => error.message);
-    screen.write(`\r\n[closed${why && `: ${why}`}]\r\n`);
+    const why = wasOpen
+      ? reason
+      : await request(path).then(
+          () => "",
+          (error) => error.message,
+        );
+    if (!isGone) screen.write(`\r\n[closed${why && `: ${why}`}]\r\n`);
   });
   screen.onData((text) => {
     if (socket.readyState === WebSocket.CONNECTING) early.push(text);
@@ -120,6 +149,8 @@ function connect(screen, box, pod, container) {
   });
   screen.onResize(resize);
   return () => {
+    isGone = true;
+    removeEventListener("resize", refit);
     socket.close();
     screen.dispose();
   };
