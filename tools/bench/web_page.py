@@ -1,4 +1,4 @@
-"""The web page in Chromium: its first paint, and a list of 10,000 pods while they change."""
+"""The web page in Chromium: its first paint, 10,000 pods while they change, and a simulated day."""
 
 from __future__ import annotations
 
@@ -11,12 +11,13 @@ import sys
 import time
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from playwright.sync_api import sync_playwright
 
 from decube.client.kubernetes.kubeconfig import read_access
 from decube.client.kubernetes.objects import Kubernetes
+from tools.bench import web_day
 from tools.bench.figures import MET, MISSED, Bench, Section
 from tools.bench.orchestrator import PODS, deployment, roll_out
 from tools.bench.planes import Plane
@@ -25,14 +26,16 @@ from tools.servers import DECUBE, NodeProcess
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from playwright.sync_api import Browser, CDPSession, Page
+    from playwright.sync_api import Browser, Page
 
-ABOUT: Final = """\
+ABOUT: Final = f"""\
 Chromium without a window, on the cores that it shares with the server. The page opens with an empty
 cache; it is complete when the overview has its figures. A change is a new ConfigMap, from its
 request until its row is in the page. 10,000 pods run on simulated nodes, and 50 of them change each
 second. Frames are those of a list that scrolls by 12 rows in each. Memory is that of the page's
-objects after a garbage collection."""
+objects after a garbage collection.
+
+{web_day.ABOUT}"""
 PODS_MAX: Final = 10_000
 PODS_OF_A_NODE: Final = 100
 CHANGES_EACH_S: Final = 50
@@ -44,6 +47,9 @@ PAINT_MS_MAX: Final = 200.0
 CHANGE_MS_MAX: Final = 200.0
 FRAME_MS_MAX: Final = 34.0
 GROWTH_MB_MAX: Final = 1.0
+GROWTH_NODES_MAX: Final = 20
+GROWTH_LISTENERS_MAX: Final = 10
+"""Both counts vary by a few. One more for each hour would exceed them."""
 _SCROLL: Final = """async (frames) => {
   const box = document.querySelector(".rows");
   const found = [];
@@ -146,11 +152,29 @@ def change_ms(page: Page, address: str) -> float:
     return statistics.median(page.evaluate(_CHANGED, f"new-{one}") for one in range(CHANGES))
 
 
-def used_mb(session: CDPSession) -> float:
-    """Return the memory of the page's objects."""
-    session.send("HeapProfiler.collectGarbage")
-    found: dict[str, Any] = session.send("Runtime.getHeapUsage")
-    return float(found["usedSize"]) / 1e6
+def day_lines(bench: Bench, chromium: str) -> list[str]:
+    """Return how the page grows in a simulated day."""
+    hours = max(1, bench.sized(web_day.HOURS))
+    with serving(bench.directory / "web-day") as (plane, address), plane.nodes(2):
+        asyncio.run(fill(plane, web_day.PODS))
+        with sync_playwright() as playwright:
+            browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
+            tabs = web_day.live_a_day(browser, address, lambda tab: sign_in(tab, address), hours)
+            browser.close()
+    lines = []
+    for name, (before, after) in tabs.items():
+        has_grown = (
+            after.heap_mb - before.heap_mb > GROWTH_MB_MAX
+            or after.nodes - before.nodes > GROWTH_NODES_MAX
+            or after.listeners - before.listeners > GROWTH_LISTENERS_MAX
+        )
+        lines.append(
+            f"- {hours} simulated hours {name}: {before.heap_mb:.1f} to {after.heap_mb:.1f} MB, "
+            f"{before.nodes} to {after.nodes} DOM nodes, {before.listeners} to {after.listeners} "
+            f"listeners (target: at most {GROWTH_MB_MAX:g} MB, {GROWTH_NODES_MAX} nodes and "
+            f"{GROWTH_LISTENERS_MAX} listeners more: {MISSED if has_grown else MET})"
+        )
+    return lines
 
 
 def measure(bench: Bench) -> Section:
@@ -173,14 +197,13 @@ def measure(bench: Bench) -> Section:
             changed_ms = change_ms(page, address)
             begun_s = time.monotonic()
             page.goto(f"http://{address}/#/kubernetes/core/pods")
-            page.get_by_text(str(pods), exact=True).wait_for()
+            page.get_by_text(f"{pods} rows", exact=True).wait_for()
             loaded_s = time.monotonic() - begun_s
             with changing(plane):
                 frames = sorted(page.evaluate(_SCROLL, FRAMES))
-                session = page.context.new_cdp_session(page)
-                before_mb = used_mb(session)
+                before_mb = web_day.use_of(page).heap_mb
                 page.wait_for_timeout(1000 * open_s)
-                grown_mb = used_mb(session) - before_mb
+                grown_mb = web_day.use_of(page).heap_mb - before_mb
             browser.close()
     p50, p95 = statistics.median(frames), frames[len(frames) * 95 // 100]
     lines = [
@@ -191,6 +214,7 @@ def measure(bench: Bench) -> Section:
         f"- the same, p50: {p50:.1f} ms; slowest: {frames[-1]:.0f} ms",
         f"- list of {pods:,} pods complete after {loaded_s:.1f} s, in {before_mb:.0f} MB",
         _limited(f"memory after {open_s} s more, growth", grown_mb, GROWTH_MB_MAX, "MB"),
+        *day_lines(bench, chromium),
     ]
     print("  " + "\n  ".join(lines), flush=True)
     return Section("Web page", ABOUT, lines=lines)
