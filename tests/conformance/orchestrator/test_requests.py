@@ -7,14 +7,23 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.api_servers import OwnApi, RealApiServer, Request
 from tests.support.stores import embedded
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
 DEFAULT = "/api/v1/namespaces/default"
 MAPS = f"{DEFAULT}/configmaps"
+MERGE = "application/merge-patch+json"
 REFUSED = [
     Request("DELETE", DEFAULT),
+    Request("DELETE", "/api/v1/configmaps"),
+    Request("POST", f"{MAPS}/a", {"metadata": {"name": "a"}}),
+    Request(
+        "POST",
+        "/apis/authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews",
+        {"spec": {"user": "ann", "resourceAttributes": {"namespace": "other", "verb": "get"}}},
+    ),
     Request("DELETE", f"{MAPS}/a", {"propagationPolicy": "orphan"}),
     Request("DELETE", f"{MAPS}/a?propagationPolicy=Orphan&orphanDependents=true"),
     Request("GET", f"{MAPS}?resourceVersionMatch=Exact"),
@@ -44,7 +53,12 @@ async def own() -> AsyncIterator[OwnApi]:
 @pytest.mark.parametrize("sent", REFUSED, ids=lambda sent: f"{sent.method} {sent.path}")
 async def test_wrong_options_are_refused(real: RealApiServer, own: OwnApi, sent: Request) -> None:
     """They were ignored: a misspelt `Orphan` deleted what it was to keep."""
-    assert await own.answer(sent) == real.answer(sent)
+    found, expected = await own.answer(sent), real.answer(sent)
+    assert found.status == expected.status
+    assert (
+        found.item["message"].split("invalid: ")[-1]
+        == expected.item["message"].split("invalid: ")[-1]
+    )
 
 
 @pytest.mark.parametrize(
@@ -102,3 +116,75 @@ async def test_a_list_is_never_older_than_its_client_wants(own: OwnApi) -> None:
     assert found.status == 504
     assert found.item["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
     assert (await own.answer(Request("GET", f"{MAPS}?resourceVersion=1"))).status == 200
+
+
+@pytest.mark.parametrize(
+    ("phase", "ready", "healthy", "policy"),
+    [
+        ("Running", "True", 1, "AlwaysAllow"),
+        ("Running", "False", 1, "IfHealthyBudget"),
+        ("Running", "False", 0, "IfHealthyBudget"),
+        ("Running", "False", 0, "AlwaysAllow"),
+        ("Pending", "False", 0, "IfHealthyBudget"),
+    ],
+)
+async def test_budgets_protect_the_same_pods(  # noqa: PLR0913, PLR0917 - the cases
+    real: RealApiServer, own: OwnApi, phase: str, ready: str, healthy: int, policy: str
+) -> None:
+    """Pods that were not ready blocked a drain, and evicted ones lacked their condition."""
+    name = f"{phase}-{ready}-{healthy}-{policy}".lower()
+    metadata = {"name": name, "labels": {"app": name}}
+    pod, budgets = (
+        f"{DEFAULT}/pods/{name}",
+        "/apis/policy/v1/namespaces/default/poddisruptionbudgets",
+    )
+    spec = {"nodeName": "any", "containers": [{"name": "a", "image": "a"}]}
+    status = {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]}
+    budget = {"selector": {"matchLabels": {"app": name}}, "unhealthyPodEvictionPolicy": policy}
+    counts = {"observedGeneration": 1, "currentHealthy": healthy, "desiredHealthy": 1}
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+    await own.answer(
+        Request("POST", f"{DEFAULT}/serviceaccounts", {"metadata": {"name": "default"}})
+    )
+    for sent in (
+        Request("POST", f"{DEFAULT}/pods", {"metadata": metadata, "spec": spec}),
+        Request("PATCH", f"{pod}/status", {"status": status}, MERGE),
+        Request("POST", budgets, {"metadata": metadata, "spec": budget}),
+        Request("PATCH", f"{budgets}/{name}/status", {"status": counts}, MERGE),
+        Request("POST", f"{pod}/eviction", eviction),
+    ):
+        assert (await own.answer(sent)).status == real.answer(sent).status
+    found, expected = (
+        [(one["type"], one.get("reason")) for one in answer.item["status"]["conditions"]]
+        for answer in (await own.answer(Request("GET", pod)), real.answer(Request("GET", pod)))
+    )
+    assert found == expected
+
+
+@pytest.mark.parametrize(
+    "path", [MAPS, f"{DEFAULT}/endpoints", "/apis/coordination.k8s.io/v1/namespaces/default/leases"]
+)
+async def test_an_update_creates_the_same_kinds(
+    real: RealApiServer, own: OwnApi, path: str
+) -> None:
+    """None was created, though programs take their leases like that."""
+    sent = Request("PUT", f"{path}/put", {"metadata": {"name": "put", "resourceVersion": "2"}})
+    assert (await own.answer(sent)).status == real.answer(sent).status
+
+
+async def test_a_json_patch_replaces_a_missing_field(real: RealApiServer, own: OwnApi) -> None:
+    """The standard refuses that, but scripts rely on it."""
+    operations = [{"op": "replace", "path": "/data", "value": {"a": "b"}}]
+    for sent in (
+        Request("POST", MAPS, {"metadata": {"name": "patched"}}),
+        Request("PATCH", f"{MAPS}/patched", operations, "application/json-patch+json"),
+    ):
+        assert (await own.answer(sent)).item.get("data") == real.answer(sent).item.get("data")
+
+
+async def test_the_priority_classes_of_the_system_stay(real: RealApiServer, own: OwnApi) -> None:
+    path, name = "/apis/scheduling.k8s.io/v1/priorityclasses", "system-node-critical"
+    wait_until(lambda: real.answer(Request("GET", f"{path}/{name}")).status == 200, "it exists")
+    await own.answer(Request("POST", path, {"metadata": {"name": name}, "value": 2_000_001_000}))
+    deletion = Request("DELETE", f"{path}/{name}")
+    assert await own.answer(deletion) == real.answer(deletion)

@@ -155,3 +155,28 @@ def test_a_deleted_definition_takes_its_objects(server: Orchestrator) -> None:
     assert "could not find the requested resource" in server.kubectl("get", "wheels", is_ok=False)
     define(server, text, "wheels.example.com")
     assert server.kubectl("get", "wheels", "-A", "-o", "name") == ""
+
+
+def test_an_update_needs_the_version_that_it_replaces(server: Orchestrator) -> None:
+    """Without one it overwrote the changes of others."""
+    item = json.dumps(
+        {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "put"}}
+    )
+    server.kubectl("create", "-f-", given=item)
+    path = "/apis/example.com/v1/namespaces/default/widgets/put"
+    refusal = server.kubectl("replace", "--raw", path, "-f-", given=item, is_ok=False)
+    assert "must be specified for an update" in refusal
+    server.kubectl("delete", "widget", "put")
+
+
+def test_a_budget_counts_the_replicas_of_a_custom_controller(server: Orchestrator) -> None:
+    """It expected no pods, so none of them could ever be evicted."""
+    about = {"apiVersion": "example.com/v1", "kind": "Widget"}
+    widget = json.dumps({**about, "metadata": {"name": "owner"}, "spec": {"replicas": 3}})
+    uid = server.kubectl("create", "-f-", "-ojsonpath={.metadata.uid}", given=widget)
+    owner = {**about, "name": "owner", "uid": uid, "controller": True}
+    owned = json.dumps({"metadata": {"ownerReferences": [owner]}})
+    server.kubectl("run", "owned", "--image=any", f"--overrides={owned}")
+    server.kubectl("create", "pdb", "owned", "--selector=run=owned", "--max-unavailable=1")
+    server.kubectl("wait", "pdb/owned", "--for=jsonpath={.status.expectedPods}=3")
+    server.kubectl("delete", "widget", "owner")

@@ -19,6 +19,7 @@ from decube.parts.orchestrator.controllers.world import PODS, name_of
 from decube.parts.orchestrator.resources import conditions
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.records import is_record
+from decube.parts.orchestrator.resources.scales import scale_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -26,12 +27,14 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.resources.kinds import Catalogue, Object, ResourceKind
     from decube.parts.orchestrator.resources.selection import View
 
 BUDGETS: Final = kind_of("policy/v1", "PodDisruptionBudget")
 _CONTROLLERS: Final = kind_of("v1", "ReplicationController")
 _SCALED: Final = {one.kind: one for one in (REPLICA_SETS, STATEFUL_SETS, _CONTROLLERS)}
+_CUSTOM_S: Final = 5.0
+"""The interval of looks at custom controllers, whose changes are not followed."""
 _EVICTION: Final = timedelta(minutes=2)
 """The time after which an eviction that did not delete its pod does not count any more."""
 
@@ -42,6 +45,10 @@ class DisruptionBudgets:
     kind = BUDGETS
     uses = (PODS, DEPLOYMENTS, *_SCALED.values())
     specs_only = (DEPLOYMENTS, *_SCALED.values())
+
+    def __init__(self, catalogue: Catalogue | None = None) -> None:
+        """With a `catalogue`, pods can also belong to custom objects that have a scale."""
+        self._catalogue = catalogue
 
     def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
         """Return the budgets of a pod, and all of a namespace for what scales pods."""
@@ -62,8 +69,12 @@ class DisruptionBudgets:
             namespace = item["metadata"]["namespace"]
             found = world.selected(PODS, namespace, read_selector(selector))
             pods = [pod for pod in found if not is_record(pod)]
-        expected, needed = _numbers(item["spec"], pods, world)
+        custom = self._custom_scales(pods, world)
+        scale = _scale(pods, world) + sum(one or 0 for one in custom)
+        expected, needed = _numbers(item["spec"], len(pods), 0 if None in custom else scale)
         evicted, again_s = _evicted(item, pods, world)
+        if custom:
+            again_s = min(again_s or _CUSTOM_S, _CUSTOM_S)
         healthy = sum(
             is_ready(pod) and not is_ending(pod) and name_of(pod) not in evicted for pod in pods
         )
@@ -88,22 +99,43 @@ class DisruptionBudgets:
 
         return Plan([change_of(item, change, "status")], again_s)
 
+    def _custom_scales(self, pods: list[Object], world: World) -> list[int | None]:
+        """Return how many pods each custom controller wants; None while it is not known."""
+        owners = {
+            (
+                one["apiVersion"].partition("/")[0],
+                one["kind"],
+                pod["metadata"]["namespace"],
+                one["name"],
+            )
+            for pod in pods
+            for one in pod["metadata"].get("ownerReferences", ())
+            if one.get("controller")
+        }
+        scales: list[int | None] = []
+        for group, title, namespace, name in owners:
+            kind = self._catalogue and self._catalogue.named(group, title)
+            if kind and kind.custom is not None and kind.custom.scale is not None:
+                found = world.get(kind, namespace, name)
+                scales.append(
+                    None if found is None else scale_of(found, kind.custom)["spec"]["replicas"]
+                )
+        return scales
+
 
 def _selects(budget: Object, labels: dict[str, str]) -> bool:
     selector = budget["spec"].get("selector")
     return selector is not None and read_selector(selector).matches(labels)
 
 
-def _numbers(spec: dict[str, Any], pods: list[Object], world: World) -> tuple[int, int]:
+def _numbers(spec: dict[str, Any], present: int, scale: int) -> tuple[int, int]:
     """Return how many pods there should be, and how many must work."""
     least, most_missing = spec.get("minAvailable"), spec.get("maxUnavailable")
     if most_missing is not None:
-        expected = _scale(pods, world)
-        return expected, max(0, expected - portion(most_missing, expected, round_up=True))
+        return scale, max(0, scale - portion(most_missing, scale, round_up=True))
     if isinstance(least, str):
-        expected = _scale(pods, world)
-        return expected, portion(least, expected, round_up=True)
-    return len(pods), least or 0
+        return scale, portion(least, scale, round_up=True)
+    return present, least or 0
 
 
 def _scale(pods: list[Object], world: World) -> int:

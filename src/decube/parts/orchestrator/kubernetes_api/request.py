@@ -81,7 +81,10 @@ def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Tar
     if kind is None or len(rest) > 3 or (namespace and not kind.is_namespaced):  # noqa: PLR2004
         return None
     name, subresource = [*rest[1:], "", ""][:2]
-    return Target(kind, _verb(kind, method, name, subresource, query), namespace, name, subresource)
+    verb = _verb(kind, method, name, subresource, query)
+    if verb == "deletecollection" and kind.is_namespaced and not namespace:
+        raise _not_allowed()
+    return Target(kind, verb, namespace, name, subresource)
 
 
 def _is_scope(catalogue: Catalogue, group: str, version: str, resource: str) -> bool:
@@ -102,8 +105,12 @@ def _verb(kind: ResourceKind, method: str, name: str, subresource: str, query: Q
     part = kind.subresources.get(subresource)
     if subresource and part is None:
         raise Refused("NotFound", "the server could not find the requested resource")
-    if verb not in (kind.verbs if part is None else part.verbs):
-        raise Refused(
-            "MethodNotAllowed", "the server does not allow this method on the requested resource"
-        )
+    is_misplaced = verb == "create" and name and not subresource
+    if is_misplaced or verb not in (kind.verbs if part is None else part.verbs):
+        raise _not_allowed()
     return verb
+
+
+def _not_allowed() -> Refused:
+    text = "the server does not allow this method on the requested resource"
+    return Refused("MethodNotAllowed", text)

@@ -53,6 +53,9 @@ class Reviews:
                 status = self._rules(user, item["spec"].get("namespace", ""))
             case "SelfSubjectAccessReview":
                 status = self._decide(target, user, item["spec"])
+            case "LocalSubjectAccessReview":
+                _check_local(target, item["spec"])
+                status = self._decide(target, _subject(target, item), item["spec"])
             case _:
                 status = self._decide(target, _subject(target, item), item["spec"])
         return {**item, "status": status}
@@ -117,6 +120,18 @@ def _wanted(target: Target, spec: dict[str, Any]) -> Attributes:
         wanted.get("group", ""),
     )
     return Attributes(permission, wanted.get("namespace", ""), wanted.get("name", ""))
+
+
+def _check_local(target: Target, spec: dict[str, Any]) -> None:
+    """Check that a question is about the namespace in which its user may ask. Raises `Refused`."""
+    causes, wanted = Causes(), spec.get("resourceAttributes")
+    if wanted is not None and wanted.get("namespace", "") != target.namespace:
+        field = "spec.resourceAttributes.namespace"
+        causes.invalid(field, wanted.get("namespace", ""), "must match metadata.namespace")
+    if path := spec.get("nonResourceAttributes"):
+        causes.invalid("spec.nonResourceAttributes", path, "disallowed on this kind of request")
+    if causes:
+        raise invalid(target.kind, "", causes)
 
 
 def _subject(target: Target, item: Object) -> User:

@@ -8,7 +8,8 @@ from decube.parts.orchestrator.kubernetes_api.answers import Answer, json_answer
 from decube.parts.orchestrator.kubernetes_api.bodies import APPLY, read_body
 from decube.parts.orchestrator.kubernetes_api.parameters import check_patch_options, manager_of
 from decube.parts.orchestrator.resources.applying import apply
-from decube.parts.orchestrator.resources.errors import Refused, bad_request
+from decube.parts.orchestrator.resources.causes import Causes
+from decube.parts.orchestrator.resources.errors import Refused, bad_request, invalid
 from decube.parts.orchestrator.resources.metadata import place
 from decube.parts.orchestrator.resources.node_leases import LEASES
 from decube.parts.orchestrator.resources.node_leases import NAMESPACE as NODE_LEASES
@@ -30,6 +31,22 @@ if TYPE_CHECKING:
 
 _OK, _CREATED = 200, 201
 _SUCCESS: Final = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
+_CREATED_BY_UPDATE: Final = frozenset(
+    {
+        "clusterrolebindings.rbac.authorization.k8s.io",
+        "clusterroles.rbac.authorization.k8s.io",
+        "endpoints",
+        "events",
+        "events.events.k8s.io",
+        "leases.coordination.k8s.io",
+        "limitranges",
+        "rolebindings.rbac.authorization.k8s.io",
+        "roles.rbac.authorization.k8s.io",
+        "runtimeclasses.node.k8s.io",
+        "services",
+    }
+)
+"""The kinds whose objects a PUT creates if they are missing."""
 _VALIDATIONS: Final[dict[str, Validation]] = {
     "": "Warn", "Strict": "Strict", "Warn": "Warn", "Ignore": "Ignore"
 }  # fmt: skip
@@ -89,12 +106,10 @@ class Writes:
             answer = await self._apply(target, body.object(), options)
         elif target.verb == "create":
             answer = await self._create(target, body.object(), options)
+        elif target.verb == "update":
+            answer = await self._update(target, body.object(), options)
         else:
-            change = (
-                _replace(target, body.object())
-                if target.verb == "update"
-                else _patch(target, body.value, content_type)
-            )
+            change = _patch(target, body.value, content_type)
             item = await self._resources.update(target.kind, target.place, change, options)
             answer = json_answer(item)
         return with_warnings(answer, options.warnings)
@@ -113,6 +128,33 @@ class Writes:
         if kind.title == "nodes":
             item = keep_pods_away(item)
         return json_answer(await self._resources.create(kind, item, options), _CREATED)
+
+    async def _update(self, target: Target, item: Object, options: WriteOptions) -> Answer:
+        kind = target.kind
+        place(kind, item, *target.place)
+        metadata = item["metadata"]
+
+        def replace(_: Object) -> Object:
+            if kind.custom is not None and not metadata.get("resourceVersion"):
+                causes = Causes()
+                causes.invalid("metadata.resourceVersion", 0, "must be specified for an update")
+                raise invalid(kind, target.name, causes)
+            return {**item, "metadata": dict(metadata)}
+
+        try:
+            return json_answer(await self._resources.update(kind, target.place, replace, options))
+        except Refused as error:
+            is_missing = error.reason == "NotFound" and error.details.get("name") == target.name
+            # With a uid the client means an object that was deleted. A node is gone with its lease.
+            is_new = not (metadata.get("uid") or target.namespace == NODE_LEASES)
+            if (
+                not (is_missing and is_new and kind.title in _CREATED_BY_UPDATE)
+                or target.subresource
+            ):
+                raise
+        options.check_create()
+        metadata.pop("resourceVersion", None)
+        return await self._create(target, item, options)
 
     async def _apply(self, target: Target, config: Object, options: WriteOptions) -> Answer:
         metadata = config.setdefault("metadata", {})
@@ -145,16 +187,6 @@ def is_dry_run(values: list[str]) -> bool:
     if any(value != "All" for value in values):
         raise bad_request(f"dryRun can only be All, not {', '.join(values)}")
     return bool(values)
-
-
-def _replace(target: Target, item: Object) -> Callable[[Object], Object]:
-    """Return the function that replaces an object by another one. Raises `Refused`."""
-    place(target.kind, item, *target.place)
-
-    def replace(_: Object) -> Object:
-        return {**item, "metadata": dict(item["metadata"])}
-
-    return replace
 
 
 def _patch(target: Target, patch: Any, content_type: str) -> Callable[[Object], Object]:  # noqa: ANN401 - any JSON

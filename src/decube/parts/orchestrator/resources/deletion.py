@@ -56,7 +56,7 @@ class Deletion:
         row = await read_row(store, kind, *place)
         for _ in range(_ATTEMPTS_MAX):
             item = decode(kind, row.value, row.mod_revision)
-            _check_preconditions(kind, item, options)
+            check_preconditions(kind, item, options)
             await review(item)
             write = self._deletion(kind, row, item, options)
             is_gone = isinstance(write, Delete)
@@ -132,7 +132,8 @@ def _waits_for_content(item: Object) -> bool:
     return item["kind"] == "Namespace" and bool(item.get("spec", {}).get("finalizers"))
 
 
-def _check_preconditions(kind: ResourceKind, item: Object, options: DeleteOptions) -> None:
+def check_preconditions(kind: ResourceKind, item: Object, options: DeleteOptions) -> None:
+    """Check that an object is the one that a client wants to delete. Raises `Refused`."""
     metadata, wanted = item["metadata"], options.preconditions
     for name, title in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
         if wanted.get(name) not in (None, metadata[name]):

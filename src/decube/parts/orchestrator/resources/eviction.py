@@ -2,7 +2,7 @@
 
 A budget counts the disruptions that it still allows. An eviction takes one of them first, with the
 pod's name, so that two evictions cannot use the same one. Its controller counts again when the pod
-is gone.
+is gone. A pod that is not ready costs none, because it does not count as healthy.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ import msgspec
 
 from decube.model.label_selector import LabelSelector
 from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.resources import conditions
+from decube.parts.orchestrator.resources.deletion import check_preconditions
 from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.listing import ListQuery, read_page
@@ -30,7 +32,14 @@ if TYPE_CHECKING:
 
 _PODS: Final = kind_of("v1", "Pod")
 _BUDGETS: Final = kind_of("policy/v1", "PodDisruptionBudget")
-_ENDED: Final = ("Succeeded", "Failed")
+_NOT_RUNNING: Final = ("Pending", "Succeeded", "Failed")
+_EVICTED: Final = {
+    "type": "DisruptionTarget",
+    "status": "True",
+    "reason": "EvictionByEvictionAPI",
+    "message": "Eviction API: evicting",
+}
+"""Jobs can ignore the failures of pods with this condition."""
 
 
 async def evict(
@@ -42,7 +51,14 @@ async def evict(
         # Clients that drain a node then continue, as if the pod had ended.
         text = f'pods "{metadata["name"]}" not found on a node: it is only a record, so delete it'
         raise Refused("NotFound", text, name=metadata["name"], kind="pods")
-    if pod.get("status", {}).get("phase") not in _ENDED and not metadata.get("deletionTimestamp"):
+    options.preconditions.setdefault("uid", metadata["uid"])
+    check_preconditions(_PODS, pod, options)
+    options.preconditions.pop("resourceVersion", None)  # the condition changes it
+    now = rfc3339(clock.now())
+    status = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
+    if pod.get("status", {}).get("phase") not in _NOT_RUNNING and not metadata.get(
+        "deletionTimestamp"
+    ):
         budgets = await _budgets_of(store, pod)
         if len(budgets) > 1:
             text = (
@@ -50,16 +66,29 @@ async def evict(
                 "does not support."
             )
             raise Refused("InternalError", text)
-        now = rfc3339(clock.now())
-        for budget in budgets:
+        for budget in (one for one in budgets if not _is_free(pod, one)):
             place = (metadata["namespace"], budget["metadata"]["name"])
             change = partial(_disrupted, pod=metadata["name"], now=now)
-            is_dry_run = bool(options.dry_run)
-            wanted = WriteOptions(subresource="status", is_dry_run=is_dry_run)
-            await resources.update(_BUDGETS, place, change, wanted)
-    options.preconditions.setdefault("uid", metadata["uid"])
+            await resources.update(_BUDGETS, place, change, status)
+
+    def mark(item: Object) -> Object:
+        check_preconditions(_PODS, item, options)
+        old, new = item.get("status", {}), conditions.pod_condition(_EVICTED, now)
+        found = conditions.with_condition(old.get("conditions"), new)
+        return {**item, "status": {**old, "conditions": found}}
+
+    await resources.update(_PODS, (metadata["namespace"], metadata["name"]), mark, status)
     # The eviction was reviewed, not the deletion.
     await resources.delete(_PODS, metadata["namespace"], metadata["name"], options, None)
+
+
+def _is_free(pod: Object, budget: Object) -> bool:
+    """Return whether a pod can go without a disruption, because it is not ready."""
+    if conditions.readiness(pod) == "True":
+        return False
+    status = budget.get("status") or {}
+    is_met = status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
+    return is_met or budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
 
 
 async def _budgets_of(store: Store, pod: Object) -> list[Object]:

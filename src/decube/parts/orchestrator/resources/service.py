@@ -12,6 +12,7 @@ import msgspec
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.resources.accepting import accept
+from decube.parts.orchestrator.resources.admission.priorities import CLASSES
 from decube.parts.orchestrator.resources.admission.requests import AdmissionRequest
 from decube.parts.orchestrator.resources.admission.reviews import Reviews
 from decube.parts.orchestrator.resources.batches import change_many
@@ -41,6 +42,7 @@ from decube.parts.orchestrator.resources.quotas.usage import QUOTAS
 from decube.parts.orchestrator.resources.reservations import released, reserve
 from decube.parts.orchestrator.resources.rows import decode, encode_change, limited, read_row
 from decube.parts.orchestrator.resources.rules.all import rules_of
+from decube.parts.orchestrator.resources.rules.core.priority_classes import SYSTEM_VALUES
 from decube.parts.orchestrator.resources.swapping import Besides, swap
 from decube.parts.orchestrator.resources.versioned_store import as_written, has_old_rows, store_of
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
@@ -59,7 +61,16 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue, Operation, Revision
 
 _ATTEMPTS_MAX: Final = 8
-_PERMANENT: Final = ("default", "kube-public", "kube-system")
+_PERMANENT: Final = {
+    **{
+        ("namespaces", name): "this namespace may not be deleted"
+        for name in ("default", "kube-public", "kube-system")
+    },
+    **{
+        (CLASSES.title, name): "this is a system priority class and cannot be deleted"
+        for name in SYSTEM_VALUES
+    },
+}
 _SERVER: Final = WriteOptions()
 
 
@@ -215,8 +226,8 @@ class Resources:
         async def review(item: Object) -> None:
             if client is None:
                 return
-            if kind.title == "namespaces" and name in _PERMANENT and client.user is not None:
-                raise forbidden(kind, name, "this namespace may not be deleted")
+            if client.user is not None and (reason := _PERMANENT.get((kind.title, name))):
+                raise forbidden(kind, name, reason)
             request = AdmissionRequest(
                 kind=kind,
                 operation="DELETE",

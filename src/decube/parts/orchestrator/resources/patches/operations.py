@@ -45,7 +45,8 @@ def _apply(document: list[Any], operation: dict[str, Any]) -> None:
             _remove(document, path)
         case "replace":
             parent, name = _find(document, path)
-            _item(parent, name)
+            if not isinstance(parent, dict):  # Kubernetes also replaces a missing field
+                _item(parent, name)
             parent[name] = operation["value"]
         case "move":
             _add(document, path, _remove(document, _path(operation["from"])))
