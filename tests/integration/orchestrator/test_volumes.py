@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.orchestrator import Orchestrator
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -44,6 +45,18 @@ spec:
   containers: [{name: a, image: any}]
   volumes: [{name: data, persistentVolumeClaim: {claimName: later}}]
 """
+EPHEMERAL = """---
+apiVersion: v1
+kind: Pod
+metadata: {name: builder}
+spec:
+  containers: [{name: a, image: any}]
+  volumes:
+  - name: scratch
+    ephemeral:
+      volumeClaimTemplate:
+        spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -75,3 +88,15 @@ def test_a_claim_waits_for_the_node_of_its_pod(server: Orchestrator) -> None:
     server.kubectl("apply", "-f", "-", given=POD)
     server.kubectl("wait", "--for=condition=Ready", "pod/consumer", "--timeout=50s")
     wait_for(server, "Bound", "pvc/later")
+
+
+def test_an_ephemeral_volume_has_a_claim_of_its_own(server: Orchestrator) -> None:
+    """No claim was created, so the pod waited forever."""
+    foreign = CLAIM.format(name="builder-scratch", kind="none")
+    server.kubectl("create", "-f-", given=foreign + EPHEMERAL)
+    reason = "was not created for this pod"
+    wait_until(lambda: reason in server.kubectl("get", "pod/builder", "-ojson"), "the pod waits")
+    server.kubectl("delete", "pvc", "builder-scratch", "--wait=false")
+    server.kubectl("wait", "--for=condition=Ready", "pod/builder")
+    server.kubectl("delete", "pod", "builder")
+    server.kubectl("wait", "--for=delete", "pvc/builder-scratch")

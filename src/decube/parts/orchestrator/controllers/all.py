@@ -12,6 +12,7 @@ from decube.parts.orchestrator.controllers.deployments import Deployments
 from decube.parts.orchestrator.controllers.disruption_budgets import DisruptionBudgets
 from decube.parts.orchestrator.controllers.endpoint_mirrors import EndpointMirrors
 from decube.parts.orchestrator.controllers.endpoints import ServiceEndpoints
+from decube.parts.orchestrator.controllers.ephemeral_volumes import EphemeralVolumes
 from decube.parts.orchestrator.controllers.finished_job_pods import FinishedJobPods
 from decube.parts.orchestrator.controllers.garbage_collection import GarbageCollection
 from decube.parts.orchestrator.controllers.jobs import Jobs
@@ -63,8 +64,9 @@ def planners(
         CustomResourceDefinitions(feeds.relations),
         DaemonSets(),
         Deployments(),
-        DisruptionBudgets(),
+        DisruptionBudgets(feeds.catalogue),
         EndpointMirrors(),
+        EphemeralVolumes(),
         FinishedJobPods(),
         Jobs(),
         LoadBalancers(),

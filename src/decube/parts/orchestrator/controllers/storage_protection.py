@@ -46,7 +46,7 @@ class _ClaimSource(_Part, frozen=True):
 class _Volume(_Part, frozen=True):
     name: str = ""
     persistent_volume_claim: _ClaimSource | None = None
-    ephemeral: msgspec.Raw | None = None
+    ephemeral: _Part | None = None
 
 
 class _Spec(_Part, frozen=True):

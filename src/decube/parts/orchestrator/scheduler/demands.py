@@ -98,6 +98,8 @@ class Demand:
     """The processor time and memory that count when nodes are compared."""
     claims: tuple[str, ...]
     """The names of the claims of its volumes."""
+    own_claims: tuple[tuple[str, str], ...]
+    """Those of ephemeral volumes, each with the uid of the pod, which must own it."""
     near: tuple[Near, ...]
     apart: tuple[Near, ...]
     preferred: tuple[Near, ...]
@@ -169,6 +171,7 @@ class Demands:
             is_terminating,
             _is_replica(pod),
             _claims(pod),
+            _own_claims(pod),
             spec,
         )
         key = self._encoder.encode(facts)
@@ -199,6 +202,7 @@ def _demand(pod: Pod, spec: PodSpec, *, is_terminating: bool) -> Demand:
         requests=requests_of(spec),
         compared=compared_requests_of(spec),
         claims=_claims(pod),
+        own_claims=_own_claims(pod),
         near=_required(near.required_during_scheduling_ignored_during_execution, pod),
         apart=_required(apart.required_during_scheduling_ignored_during_execution, pod),
         preferred=(
@@ -219,6 +223,12 @@ def _claims(pod: Pod) -> tuple[str, ...]:
         for volume in pod.spec.volumes
         if volume.persistent_volume_claim is not None or volume.ephemeral is not None
     )
+
+
+def _own_claims(pod: Pod) -> tuple[tuple[str, str], ...]:
+    name, uid = pod.metadata.name, pod.metadata.uid
+    volumes = pod.spec.volumes
+    return tuple([(f"{name}-{one.name}", uid) for one in volumes if one.ephemeral is not None])
 
 
 def _is_replica(pod: Pod) -> bool:

@@ -170,6 +170,7 @@ class Owner(_Part, frozen=True):
     """An owner of a pod."""
 
     kind: str = ""
+    uid: str = ""
     controller: bool = False
 
 

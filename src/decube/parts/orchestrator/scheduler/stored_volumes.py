@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from decube.model.label_selector import LabelSelector
-from decube.parts.orchestrator.scheduler.stored import Amounts, NodeTerms
+from decube.parts.orchestrator.scheduler.stored import Amounts, NodeTerms, Owner
 
 
 class _Part(msgspec.Struct, frozen=True, rename="camel"):
@@ -18,6 +18,7 @@ class VolumeMetadata(_Part, frozen=True):
     name: str = ""
     annotations: dict[str, str] = {}
     deletion_timestamp: str = ""
+    owner_references: tuple[Owner, ...] = ()
 
 
 class VolumeStatus(_Part, frozen=True):

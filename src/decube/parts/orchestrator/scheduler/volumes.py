@@ -71,6 +71,9 @@ class Volumes:
                 return f'persistentvolumeclaim "{name}" not found'
             if claim.metadata.deletion_timestamp:
                 return f'persistentvolumeclaim "{name}" is being deleted'
+            owners = [one.uid for one in claim.metadata.owner_references]
+            if any(own == name and uid not in owners for own, uid in demand.own_claims):
+                return f'persistentvolumeclaim "{name}" was not created for this pod'
             if not _is_bound(claim) and not self._is_delayed(claim):
                 return "pod has unbound immediate PersistentVolumeClaims"
         return ""

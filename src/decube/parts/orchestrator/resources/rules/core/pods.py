@@ -115,6 +115,8 @@ class Pods(CoreRules):
         self.check(item, causes)
         if item["spec"].get("ephemeralContainers"):
             causes.forbidden("spec.ephemeralContainers", "cannot be set on create")
+        if item["spec"].get("resourceClaims"):
+            causes.forbidden("spec.resourceClaims", "DeCube does not allocate devices by claims")
         if item["spec"].get("nodeName") and item["spec"].get("schedulingGates"):
             text = "cannot be set until all schedulingGates have been cleared"
             causes.forbidden("spec.nodeName", text)
