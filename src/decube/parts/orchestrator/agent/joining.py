@@ -96,7 +96,6 @@ class Renewal:
 
     def __init__(self, access: Access, name: str, file: Path, clock: Clock) -> None:
         self._access = access
-        self._api = Kubernetes(access)
         self._name = name
         self._file = file
         self._clock = clock
@@ -119,7 +118,11 @@ class Renewal:
             return False
         key = _new_key()
         body = {"node": self._name, "request": key.request}
-        made = await self._api.call("POST", _CERTIFICATES, body)
+        api = Kubernetes(self._access)
+        try:
+            made = await api.call("POST", _CERTIFICATES, body)
+        finally:
+            api.close()
         client, to = Issued(made["certificate"].encode(), key.private), self._access.destination
         content = kubeconfig(f"{to.host}:{to.port}", authority, client, user=self._name)
         replace_file(self._file, content)

@@ -13,6 +13,7 @@ import msgspec
 from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.resources.admission.storage import CLAIMS, VOLUMES
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.pod_needs import needs_of
 from decube.parts.orchestrator.resources.provisioning import belongs_to
 
 if TYPE_CHECKING:
@@ -120,13 +121,13 @@ class NodeAccess:
             return False
         wanted = (title, target.namespace, name)
         return any(
-            wanted in _needs(pod) or (title == "secrets" and wanted in self._of_drivers(pod))
+            wanted in needs_of(pod) or (title == "secrets" and wanted in self._of_drivers(pod))
             for pod in self._pods(node)
         )
 
     def _of_drivers(self, pod: Any) -> Iterator[tuple[str, str, str]]:  # noqa: ANN401
         """Yield the Secrets with which drivers mount the persistent volumes of a pod."""
-        for title, namespace, name in _needs(pod):
+        for title, namespace, name in needs_of(pod):
             if title != "persistentvolumeclaims":
                 continue
             entry = self._feeds.of(CLAIMS).cache.get(CLAIMS.key(namespace, name))
@@ -166,47 +167,3 @@ def _is_own(node: str, target: Target) -> bool:
         return is_own or target.verb == "create"
     is_known = (target.verb, target.subresource) in _OWN.get(target.kind.title, ())
     return is_known and target.name == node
-
-
-def _needs(pod: Any) -> set[tuple[str, str, str]]:  # noqa: ANN401 - a stored pod
-    """Return the objects that a pod refers to: what they are, and where."""
-    namespace, spec = pod["metadata"].get("namespace", ""), pod["spec"]
-    found = {("serviceaccounts", spec.get("serviceAccountName", "default"))}
-    found |= {("secrets", one["name"]) for one in spec.get("imagePullSecrets", ())}
-    for volume in spec.get("volumes", ()):
-        found |= set(_of_volume(volume, pod["metadata"]["name"]))
-    containers = (
-        *spec.get("containers", ()),
-        *spec.get("initContainers", ()),
-        *spec.get("ephemeralContainers", ()),
-    )
-    for container in containers:
-        sources = [one.get("valueFrom") or {} for one in container.get("env", ())]
-        for source in (*sources, *container.get("envFrom", ())):
-            for field, title in _SOURCES.items():
-                if reference := source.get(field):
-                    found.add((title, reference.get("name", "")))
-    return {(title, namespace, name) for title, name in found}
-
-
-_SOURCES: Final = {
-    "configMapKeyRef": "configmaps",
-    "configMapRef": "configmaps",
-    "secretKeyRef": "secrets",
-    "secretRef": "secrets",
-}
-
-
-def _of_volume(volume: Any, pod: str) -> Iterator[tuple[str, str]]:  # noqa: ANN401
-    for part in (volume, *volume.get("projected", {}).get("sources", ())):
-        if "configMap" in part:
-            yield "configmaps", part["configMap"].get("name", "")
-        if "secret" in part:
-            secret = part["secret"]
-            yield "secrets", secret.get("secretName") or secret.get("name", "")
-    if "persistentVolumeClaim" in volume:
-        yield "persistentvolumeclaims", volume["persistentVolumeClaim"]["claimName"]
-    if "ephemeral" in volume:
-        yield "persistentvolumeclaims", f"{pod}-{volume['name']}"
-    if reference := volume.get("csi", {}).get("nodePublishSecretRef"):
-        yield "secrets", reference["name"]

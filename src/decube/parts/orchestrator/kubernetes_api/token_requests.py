@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.identity.account_tokens import BINDABLE, user_name
+from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.resources.accepting import accept
 from decube.parts.orchestrator.resources.causes import Causes
 from decube.parts.orchestrator.resources.errors import (
     bad_request,
     conflict,
+    forbidden,
     invalid,
     not_found,
 )
@@ -66,6 +68,7 @@ class TokenRequests:
         duration_s = spec["expirationSeconds"]
         _check(request)
         bound = await self._bound(target, spec.get("boundObjectRef") or {})
+        _check_node(target, options, bound)
         begins_s = int(now.timestamp())
         about: dict[str, Any] = {"namespace": target.namespace, "serviceaccount": _named(account)}
         about |= bound
@@ -122,6 +125,14 @@ class TokenRequests:
                 node = await self._known.get(BINDABLE["node"], "", node_name)
                 bound["node"] = {"name": node_name, "uid": ""} if node is None else _named(node)
         return bound
+
+
+def _check_node(target: Target, options: WriteOptions, bound: dict[str, Any]) -> None:
+    """Give an agent only tokens that end with one of its pods. Raises `Refused`."""
+    node = "" if options.user is None else node_of(options.user)
+    if node and ("pod" not in bound or bound.get("node", {}).get("name") != node):
+        text = f'node "{node}" can only request tokens that are bound to a pod on itself'
+        raise forbidden(target.kind, target.name, text)
 
 
 def _named(item: Object) -> dict[str, str]:

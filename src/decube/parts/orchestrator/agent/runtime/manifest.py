@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
 from decube.kit.yaml_documents import YamlError, parse_document
@@ -14,18 +14,16 @@ from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.metadata import begin, refuse_invalid
 from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.parts.orchestrator.resources.pod_needs import needs_of
 from decube.parts.orchestrator.resources.rules.all import rules_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from datetime import datetime
 
     from decube.parts.orchestrator.resources.kinds import Object
 
 _PODS: Final = kind_of("v1", "Pod")
 _UID_LETTERS: Final = 32
-_SOURCES: Final = ("configMap", "secret", "serviceAccountToken", "persistentVolumeClaim")
-_REFERENCES: Final = ("configMapKeyRef", "secretKeyRef", "configMapRef", "secretRef")
 
 
 def static_pod(text: str, node: str, now: datetime) -> Object:
@@ -38,8 +36,9 @@ def static_pod(text: str, node: str, now: datetime) -> Object:
         _complete(pod, sha256(f"{node}\n{text}".encode()).hexdigest()[:_UID_LETTERS], node, now)
     except (YamlError, Refused) as error:
         raise Invalid(str(error)) from error
-    if found := next(_references(pod["spec"]), ""):
-        raise Invalid(f"a static pod runs without the API, so it cannot have a {found}")
+    if needs := needs_of(pod):
+        title, _, name = min(needs)
+        raise Invalid(f"a static pod runs without the API, so it cannot refer to {title}/{name}")
     return pod
 
 
@@ -59,16 +58,3 @@ def _complete(pod: Object, uid: str, node: str, now: datetime) -> None:
     rules.prepare_create(pod)
     rules.check_create(pod, causes)
     refuse_invalid(_PODS, pod, rules.check_name, causes)
-
-
-def _references(spec: Any) -> Iterator[str]:  # noqa: ANN401 - any part of a pod
-    """Yield the names of fields that refer to objects of the API."""
-    if spec.get("serviceAccountName"):
-        yield "serviceAccountName"
-    for volume in spec.get("volumes", ()):
-        for source in (volume, *volume.get("projected", {}).get("sources", ())):
-            yield from (name for name in _SOURCES if name in source)
-    for container in (*spec["containers"], *spec.get("initContainers", ())):
-        variables = (one.get("valueFrom") or {} for one in container.get("env", ()))
-        for source in (*variables, *container.get("envFrom", ())):
-            yield from (name for name in _REFERENCES if name in source)

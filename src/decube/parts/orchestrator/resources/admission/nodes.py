@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.resources.errors import forbidden
+from decube.parts.orchestrator.resources.pod_needs import needs_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.admission.requests import AdmissionRequest
@@ -46,8 +47,8 @@ def check_node(request: AdmissionRequest) -> None:
                 f'node "{node}" is not allowed to update fields other than status.quantity and '
                 "status.conditions"
             )
-    elif title == "pods" and request.operation == "CREATE" and not request.client.subresource:
-        text = _fault_of_pod(node, request.item or {})
+    elif title == "pods":
+        text = _fault_of_pod(node, request)
     if text:
         raise forbidden(request.kind, request.name, text)
 
@@ -56,6 +57,8 @@ def _fault_of_node(node: str, item: Object, old: Object | None) -> str:
     """Return why an agent may not write its own node like this."""
     if old is not None and item.get("spec", {}).get("taints") != old.get("spec", {}).get("taints"):
         return f'node "{node}" is not allowed to modify taints'
+    if _differs("ownerReferences", item, old):
+        return f'node "{node}" is not allowed to modify ownerReferences'
     before = {} if old is None else old["metadata"].get("labels", {})
     labels = item.get("metadata", {}).get("labels", {})
     changed = {
@@ -69,7 +72,15 @@ def _fault_of_node(node: str, item: Object, old: Object | None) -> str:
     return ""
 
 
-def _fault_of_pod(node: str, item: Object) -> str:
+def _fault_of_pod(node: str, request: AdmissionRequest) -> str:
+    """Return why an agent may not write a pod like this. Labels decide about its Services."""
+    item, part = request.item or {}, request.client.subresource
+    if part == "status" and _differs("labels", item, request.old):
+        return f'node "{node}" cannot update labels through pod status'
+    return _fault_of_mirror(node, item) if request.operation == "CREATE" and not part else ""
+
+
+def _fault_of_mirror(node: str, item: Object) -> str:
     """Return why an agent may not create a pod. It shows only the pods of its own directory."""
     if _MIRROR not in item["metadata"].get("annotations", {}):
         return (
@@ -77,7 +88,20 @@ def _fault_of_pod(node: str, item: Object) -> str:
         )
     if item["spec"].get("nodeName") != node:
         return f'node "{node}" can only create pods with spec.nodeName set to itself'
+    for owner in item["metadata"].get("ownerReferences", ()):
+        if (owner.get("apiVersion"), owner.get("kind"), owner.get("name")) != ("v1", "Node", node):
+            return f'node "{node}" can only create pods with an owner reference set to itself'
+    # An agent may read what its pods refer to.
+    if needs := needs_of(item):
+        return f'node "{node}" can not create pods that reference {min(needs)[0]}'
     return ""
+
+
+def _differs(name: str, item: Object, old: Object | None) -> bool:
+    """Return whether an update changes a field of the metadata."""
+    if old is None:
+        return False
+    return bool((item["metadata"].get(name) or None) != (old["metadata"].get(name) or None))
 
 
 def _without_size(claim: Object) -> Object:

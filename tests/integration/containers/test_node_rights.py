@@ -1,0 +1,132 @@
+"""The certificate of a node: it is renewed, and gives nothing of other nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+import urllib.request
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.agent import Agent, Cluster
+
+from decube.client.kubernetes.kubeconfig import read_access
+from decube.kit.clock import ManualClock, SystemClock
+from decube.parts.orchestrator.agent.joining import Renewal
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.support.containerd import Containerd
+
+Object = dict[str, Any]
+BASE = "/api/v1/namespaces/default"
+
+
+@pytest.fixture(scope="module")
+def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Return a server with the agent `one`, and a pod on `two` that refers to everything."""
+    with containerd.network.entered(), Cluster(tmp_path_factory.mktemp("cluster")) as running:
+        running.ensure_started()
+        agent = Agent(running, containerd, "one", "127.0.0.1")
+        running.agents.append(agent)
+        agent.start()
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+        items = [
+            item("Node", "two"),
+            *(item(kind, "theirs") for kind in ("Secret", "ConfigMap", "ServiceAccount")),
+            item("PersistentVolumeClaim", "theirs", spec={**claim, "storageClassName": ""}),
+        ]
+        listed = {"apiVersion": "v1", "kind": "List", "items": items}
+        running.kubectl("create", "-f", "-", given=json.dumps(listed))
+        running.run_pod("theirs", nodeName="two", serviceAccountName="theirs", volumes=VOLUMES)
+        running.run_pod("neighbour", nodeName="two")
+        running.run_pod("own", nodeName="one")
+        yield running
+        running.kubectl("delete", "pod", "own", "--timeout=30s")
+        agent.stop()
+
+
+VOLUMES = [
+    {"name": "a", "secret": {"secretName": "theirs"}},
+    {"name": "b", "configMap": {"name": "theirs"}},
+    {"name": "c", "persistentVolumeClaim": {"claimName": "theirs"}},
+]
+
+
+def item(kind: str, name: str, **more: object) -> Object:
+    return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, **more}
+
+
+def as_node(cluster: Cluster, *arguments: str, given: str = "", is_ok: bool = False) -> str:
+    own = ("--kubeconfig", str(cluster.agents[0].kubeconfig))
+    return cluster.kubectl(*arguments, *own, given=given, is_ok=is_ok)
+
+
+def test_a_node_has_nothing_of_another_one(cluster: Cluster) -> None:
+    status = '{"status": {"message": "a"}}'
+    owner = {"apiVersion": "v1", "kind": "Node", "name": "two", "uid": "u"}
+    lease = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/two"
+    kinds = ("secrets", "configmaps", "persistentvolumeclaims", "pods")
+    for refused in (
+        *(("get", "--raw", f"{BASE}/{kind}/theirs") for kind in kinds),
+        ("get", "--raw", "/decube/v1/agents/two/tasks"),
+        ("delete", "--raw", lease),
+        ("delete", "--raw", f"{BASE}/pods/theirs"),
+        ("patch", "node", "two", "--subresource=status", "-p", status),
+        ("patch", "node", "one", "-p", json.dumps({"metadata": {"ownerReferences": [owner]}})),
+    ):
+        assert "orbidden" in as_node(cluster, *refused), refused
+    own = cluster.pod("own")
+    own["metadata"] = {"name": "own", "labels": {"app": "other"}}
+    for name, pod in (("own", own), ("theirs", cluster.pod("theirs"))):
+        put = ("replace", "--raw", f"{BASE}/pods/{name}/status", "-f", "-")
+        assert "orbidden" in as_node(cluster, *put, given=json.dumps(pod)), name
+
+
+def test_a_node_gets_tokens_only_for_its_pods(cluster: Cluster) -> None:
+    """It got tokens that outlived its pods, and those of pods elsewhere with the same account."""
+    token, bound = ("create", "token"), ("--bound-object-kind=Pod", "--bound-object-name")
+    as_node(cluster, *token, "default", *bound, "own", is_ok=True)
+    assert "bound to a pod on itself" in as_node(cluster, *token, "default")
+    assert "bound to a pod on itself" in as_node(cluster, *token, "default", *bound, "neighbour")
+    assert "orbidden" in as_node(cluster, *token, "theirs", *bound, "theirs")
+
+
+def test_a_mirror_pod_refers_to_nothing(cluster: Cluster) -> None:
+    """A node could read every Secret by naming it in such a pod."""
+    for volume in VOLUMES:
+        spec = {"nodeName": "one", "containers": [{"name": "a", "image": "a"}], "volumes": [volume]}
+        pod = item("Pod", "mirror", spec=spec)
+        pod["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "a"}
+        create = ("create", "--raw", f"{BASE}/pods", "-f", "-")
+        assert "that reference" in as_node(cluster, *create, given=json.dumps(pod))
+
+
+def test_a_certificate_is_renewed_before_its_end(cluster: Cluster, tmp_path: Path) -> None:
+    file = tmp_path / "kubeconfig"
+    shutil.copy(cluster.agents[0].kubeconfig, file)
+    before = file.read_bytes()
+
+    def is_renewed(days: int) -> bool:
+        clock = ManualClock(SystemClock().now() + timedelta(days=days))
+
+        return asyncio.run(Renewal(read_access(file), "one", file, clock).renew_if_due())
+
+    assert not is_renewed(0)
+    assert is_renewed(10_000)
+    assert file.read_bytes() != before
+    cluster.kubectl("get", "pod", "own", "--kubeconfig", str(file))
+
+
+@pytest.mark.usefixtures("cluster")
+def test_an_agent_reports_its_health() -> None:
+    def get(path: str) -> Any:  # noqa: ANN401 - JSON
+        with urllib.request.urlopen(f"http://127.0.0.1:10250{path}", timeout=10) as answer:
+            return json.load(answer)
+
+    assert get("/healthz") == {"status": "ok"}
+    assert get("/status").items() >= {"node": "one", "capacity": 110}.items()
