@@ -80,3 +80,7 @@ def test_pods_are_reached_directly_or_through_a_tunnel(machines: list[MachineNet
         assert _PODS[2] not in ip("route show")
         assert not ip(f"neighbour show dev {TUNNEL}")
     assert not reaches(machines[0], machines[2], (_PODS[0], _PODS[2]))
+    with machines[1].entered():  # A node has gone while no agent ran.
+        asyncio.run(Paths(machines[1].address, _PODS[1]).lead({_PODS[2]: machines[2].address}))
+        assert _PODS[0] not in ip("route show")
+        assert _PODS[2] in ip("route show")

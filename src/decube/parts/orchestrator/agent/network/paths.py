@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.programs import run_program
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
 TUNNEL: Final = "decube1"
 OWN_ROUTES: Final = "77"
@@ -38,6 +38,7 @@ class Paths:
         self._address = address
         self._range = pod_range
         self._present: dict[str, _Path] = {}
+        self._is_first = True
         self._has_tunnel = False
 
     async def lead(self, nodes: Mapping[str, str]) -> None:
@@ -45,14 +46,20 @@ class Paths:
 
         What cannot be done for one node does not keep others from being reached.
         """
+        if self._is_first:
+            await _remove_routes(await _own_routes() - nodes.keys())  # of a former agent
+            self._is_first = False
         if nodes == {pods: path.address for pods, path in self._present.items()}:
             return
         near = await _near_networks()
         wanted = {pods: _Path(at, not _is_in(at, near)) for pods, at in nodes.items()}
         changed = {pods: path for pods, path in wanted.items() if self._present.get(pods) != path}
         gone = {pods: path for pods, path in self._present.items() if pods not in wanted}
-        lines = [f"route delete {pods}" for pods in gone]
-        lines += [
+        for pods in gone:  # Their removal fails if it is repeated.
+            del self._present[pods]
+        await _remove_routes(gone)
+        await _forget_ends({pods: path.address for pods, path in gone.items() if path.is_far})
+        lines = [
             f"route replace {pods} via {path.address} proto {OWN_ROUTES}"
             for pods, path in changed.items()
             if not path.is_far
@@ -63,7 +70,6 @@ class Paths:
         if far:
             await self._open_tunnel()
             await _lead_through_tunnel(far)
-        await _forget_ends({pods: path.address for pods, path in gone.items() if path.is_far})
         self._present = wanted
 
     async def _open_tunnel(self) -> None:
@@ -78,6 +84,17 @@ class Paths:
         lines = [f"link set {TUNNEL} up", f"address replace {_end(self._range)}/32 dev {TUNNEL}"]
         await run_program("ip", "-batch", "-", text=_text(lines))
         self._has_tunnel = True
+
+
+async def _own_routes() -> set[str]:
+    """Return the ranges to which an agent has added routes."""
+    found = json.loads(await run_program("ip", "-json", "-4", "route", "show", "proto", OWN_ROUTES))
+    return {one["dst"] for one in found}
+
+
+async def _remove_routes(ranges: Iterable[str]) -> None:
+    for pods in ranges:
+        await run_program("ip", "route", "flush", "exact", pods, "proto", OWN_ROUTES)
 
 
 async def _lead_through_tunnel(nodes: Mapping[str, str]) -> None:
