@@ -41,3 +41,12 @@ def error_of(error: grpc.aio.AioRpcError) -> DecubeError:
     """Return the runtime's reason."""
     kind = _KINDS.get(error.code(), Internal)
     return kind(error.details() or error.code().name.lower())
+
+
+def is_late(error: DecubeError) -> bool:
+    """Return whether the time of a call has run out."""
+    cause = error.__cause__
+    return (
+        isinstance(cause, grpc.aio.AioRpcError)
+        and cause.code() == grpc.StatusCode.DEADLINE_EXCEEDED
+    )

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import grpc
 import structlog
 
-from decube.containers.calls import CALL_S_MAX, answer_of, connect, error_of
+from decube.containers.calls import CALL_S_MAX, answer_of, connect, error_of, is_late
+from decube.containers.containerd_settings import cgroup_parent
 from decube.containers.images import Images
 from decube.containers.messages import container_config, pod_config
 from decube.containers.pod_image import add_pod_image, missing_image
@@ -44,6 +45,7 @@ class ContainerRuntime:
         self._channel = connect(socket)
         self._runtime = RuntimeServiceStub(self._channel)
         self.images = Images(self._channel)
+        self._settings: dict[str, Any] | None = None
 
     async def close(self) -> None:
         """End the connection. Containers continue."""
@@ -79,17 +81,26 @@ class ContainerRuntime:
     async def run_pod(self, pod: Pod) -> str:
         """Start a pod without containers, and return its id."""
         request = pb.RunPodSandboxRequest(
-            config=pod_config(pod), runtime_handler=pod.runtime_handler
+            config=await self._config_of(pod), runtime_handler=pod.runtime_handler
         )
         try:
             answer = await answer_of(self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX))
         except DecubeError as error:
+            self._settings = None  # The runtime can have restarted with others.
             name = missing_image(error.message) or await self._missing_image()
             if not name or not await add_pod_image(self._socket, name):
                 raise
             _log.info("pods start with DeCube's own image, as no registry has theirs", image=name)
             answer = await answer_of(self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX))
         return answer.pod_sandbox_id
+
+    async def _config_of(self, pod: Pod) -> pb.PodSandboxConfig:
+        if self._settings is None:
+            self._settings = await self.settings()
+        config = pod_config(pod)
+        if not pod.cgroup_parent:
+            config.linux.cgroup_parent = cgroup_parent(self._settings, pod.runtime_handler)
+        return config
 
     async def pods(self, labels: Mapping[str, str]) -> list[PodState]:
         """Return all pods with these labels, also those that have ended."""
@@ -133,7 +144,7 @@ class ContainerRuntime:
         request = pb.CreateContainerRequest(
             pod_sandbox_id=pod_id,
             config=container_config(pod, container),
-            sandbox_config=pod_config(pod),
+            sandbox_config=await self._config_of(pod),
         )
         created = await answer_of(self._runtime.CreateContainer(request, timeout=CALL_S_MAX))
         return created.container_id
@@ -207,10 +218,15 @@ class ContainerRuntime:
     async def execute(
         self, container_id: str, command: Sequence[str], timeout_s: float
     ) -> tuple[int, bytes]:
-        """Run a command in a container; return its exit code and output."""
+        """Run a command in a container; return its exit code and output. Too slow is a failure."""
         seconds = max(1, round(timeout_s))
         request = pb.ExecSyncRequest(container_id=container_id, cmd=command, timeout=seconds)
-        answer = await answer_of(self._runtime.ExecSync(request, timeout=seconds + CALL_S_MAX))
+        try:
+            answer = await answer_of(self._runtime.ExecSync(request, timeout=seconds + CALL_S_MAX))
+        except DecubeError as error:
+            if not is_late(error):
+                raise
+            return 1, f"the command has not ended within {seconds} s".encode()
         return answer.exit_code, answer.stdout + answer.stderr
 
     async def open(  # noqa: PLR0913 - the streams

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
 PLUGINS: Final = tuple(map(Path, ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni")))
 """Where packages put the CNI plugins."""
@@ -75,6 +75,16 @@ def settings_for(
     has_several = version >= _SEVERAL_PLUGINS_SINCE
     end = f"    bin_dirs = [{names}]\n" if has_several else f'    bin_dir = "{plugins[0]}"\n'
     return _SECOND.format(**known) + end
+
+
+def cgroup_parent(settings: Mapping[str, Any], handler: str) -> str:
+    """Return the cgroup for the pods of a runtime with these settings, "" for its own choice.
+
+    With systemd's cgroups, which most guides to Kubernetes turn on, no pod starts without a slice.
+    """
+    own = settings.get("containerd") or {}
+    runtime = (own.get("runtimes") or {}).get(handler or own.get("defaultRuntimeName")) or {}
+    return "decube.slice" if (runtime.get("options") or {}).get("SystemdCgroup") else ""
 
 
 def can_raise_priority() -> bool:

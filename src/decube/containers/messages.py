@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from decube.containers.types import Container, Mount, Names, Pod, Security
 
 _CPU_PERIOD_US: Final = 100_000
+_CPU_QUOTA_US_MIN: Final = 1_000
+"""The kernel refuses less."""
 # As the kubelet sends them.
 _MASKED_PATHS: Final = (
     "/proc/asound",
@@ -53,7 +55,8 @@ def pod_config(pod: Pod) -> pb.PodSandboxConfig:
         run_as_group=_number(security.group) if security.user is not None else None,
         supplemental_groups=security.groups,
         privileged=security.is_privileged,
-        seccomp=_seccomp(security),
+        seccomp=_profile(security.seccomp),
+        selinux_options=_se_linux(security),
     )
     names = pod.names
     return pb.PodSandboxConfig(
@@ -82,9 +85,10 @@ def pod_config(pod: Pod) -> pb.PodSandboxConfig:
 
 def container_config(pod: Pod, container: Container) -> pb.ContainerConfig:
     """Return the message for a container of a pod."""
+    quota_us = round(container.cpus * _CPU_PERIOD_US)
     resources = pb.LinuxContainerResources(
         cpu_period=_CPU_PERIOD_US if container.cpus else 0,
-        cpu_quota=round(container.cpus * _CPU_PERIOD_US),
+        cpu_quota=max(_CPU_QUOTA_US_MIN, quota_us) if container.cpus else 0,
         cpu_shares=container.cpu_shares,
         memory_limit_in_bytes=container.memory_bytes,
         oom_score_adj=container.oom_score,
@@ -116,6 +120,7 @@ def container_config(pod: Pod, container: Container) -> pb.ContainerConfig:
 def _security(pod: Pod, container: Container) -> pb.LinuxContainerSecurityContext:
     security = container.security
     is_masked = not (security.sees_all_of_proc or security.is_privileged)
+    has_user = security.user is not None or bool(security.user_name)
     capabilities = pb.Capability(
         add_capabilities=security.added_capabilities,
         drop_capabilities=security.dropped_capabilities,
@@ -125,13 +130,16 @@ def _security(pod: Pod, container: Container) -> pb.LinuxContainerSecurityContex
         privileged=security.is_privileged,
         namespace_options=_namespaces(pod, container.observes),
         run_as_user=_number(security.user),
-        run_as_group=_number(security.group) if security.user is not None else None,
+        run_as_username=security.user_name,
+        run_as_group=_number(security.group) if has_user else None,
         readonly_rootfs=security.has_read_only_root,
         supplemental_groups=security.groups,
         no_new_privs=not security.may_gain_privileges,
         masked_paths=_MASKED_PATHS if is_masked else (),
         readonly_paths=_READ_ONLY_PATHS if is_masked else (),
-        seccomp=_seccomp(security),
+        seccomp=_profile(security.seccomp),
+        apparmor=_profile(security.app_armor) if security.app_armor else None,
+        selinux_options=_se_linux(security),
     )
 
 
@@ -150,14 +158,16 @@ def _namespaces(pod: Pod, observed: str = "") -> pb.NamespaceOption:
     )
 
 
-def _seccomp(security: Security) -> pb.SecurityProfile:
-    if security.seccomp == "default":
+def _profile(name: str) -> pb.SecurityProfile:
+    if name == "default":
         return pb.SecurityProfile()
-    if security.seccomp == "unconfined":
+    if name == "unconfined":
         return pb.SecurityProfile(profile_type=pb.SecurityProfile.Unconfined)
-    return pb.SecurityProfile(
-        profile_type=pb.SecurityProfile.Localhost, localhost_ref=security.seccomp
-    )
+    return pb.SecurityProfile(profile_type=pb.SecurityProfile.Localhost, localhost_ref=name)
+
+
+def _se_linux(security: Security) -> pb.SELinuxOption | None:
+    return pb.SELinuxOption(**security.se_linux) if security.se_linux else None
 
 
 def _mount(mount: Mount) -> pb.Mount:

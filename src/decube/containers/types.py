@@ -37,7 +37,8 @@ class Security:
     """What the processes of a container may do.
 
     `user` and `group` are those of the image if they are None. `seccomp` is `default`, `unconfined`
-    or the path of a profile.
+    or the path of a profile. `app_armor` is the same with the name of a profile, or "" for what the
+    runtime chooses. `user_name` stands for a `user` whose number only the image has.
     """
 
     is_privileged: bool = False
@@ -50,6 +51,9 @@ class Security:
     has_read_only_root: bool = False
     sees_all_of_proc: bool = False
     seccomp: str = "default"
+    app_armor: str = ""
+    se_linux: Mapping[str, str] = field(default_factory=dict)
+    user_name: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)

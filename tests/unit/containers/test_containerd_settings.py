@@ -8,7 +8,13 @@ from typing import Any
 
 import pytest
 
-from decube.containers.containerd_settings import IMAGE_OF_PODS, Version, settings_for, version_in
+from decube.containers.containerd_settings import (
+    IMAGE_OF_PODS,
+    Version,
+    cgroup_parent,
+    settings_for,
+    version_in,
+)
 
 PLACES = [Path("/usr/lib/cni"), Path("/opt/cni/bin")]
 
@@ -50,3 +56,11 @@ def test_the_second_version_separates_images(minor: int, cni: dict[str, object])
     assert images["pinned_images"] == {"sandbox": IMAGE_OF_PODS}
     assert images["snapshotter"] == "native"
     assert runtime == {"restrict_oom_score_adj": True, "cni": cni}
+
+
+def test_pods_get_a_slice_where_systemd_has_the_cgroups() -> None:
+    """Without one, runc refuses the path that containerd chooses."""
+    runtimes = {"runc": {"options": {"SystemdCgroup": True}}, "other": {"options": None}}
+    settings = {"containerd": {"defaultRuntimeName": "runc", "runtimes": runtimes}}
+    assert cgroup_parent(settings, "") == "decube.slice"
+    assert cgroup_parent(settings, "other") == cgroup_parent({}, "") == ""

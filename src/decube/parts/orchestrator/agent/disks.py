@@ -6,6 +6,7 @@ A share of the disk decides, as for a kubelet, but on a large disk 10 GiB are en
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -15,6 +16,7 @@ _GIB: Final = 2**30
 _SHORT, _FULL, _ENOUGH = (0.10, 10 * _GIB), (0.15, 15 * _GIB), (0.20, 20 * _GIB)
 """The free space below which pods end, and below which unused images go until the last one."""
 _FILES_MIN: Final = 0.05
+_BLOCK_BYTES: Final = 512
 
 
 def is_short(directory: Path) -> bool:
@@ -29,6 +31,19 @@ def missing_bytes(directory: Path) -> int:
     disk = os.statvfs(directory if directory.exists() else "/")
     free = _free(disk)
     return _limit(disk, _ENOUGH) - free if free < _limit(disk, _FULL) else 0
+
+
+def used_bytes(*directories: Path) -> int:
+    """Return the space that the files below directories take. Links are not followed."""
+    total, left = 0, [str(one) for one in directories]
+    while left:
+        with suppress(OSError), os.scandir(left.pop()) as entries:  # Containers change them.
+            for entry in entries:
+                with suppress(OSError):
+                    total += entry.stat(follow_symlinks=False).st_blocks * _BLOCK_BYTES
+                    if entry.is_dir(follow_symlinks=False):
+                        left.append(entry.path)
+    return total
 
 
 def _free(disk: os.statvfs_result) -> int:

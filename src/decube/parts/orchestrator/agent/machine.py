@@ -51,19 +51,25 @@ class Machine(NamedTuple):
             "beta.kubernetes.io/os": "linux",
         }
 
-    def status(self, problems: dict[str, str], now: datetime) -> dict[str, Any]:
-        """Return the status. `problems` are those of the container runtime."""
+    def capacity(self) -> dict[str, str]:
+        """Return what the machine has."""
         disk = os.statvfs(self.directory)
-        capacity = {
+        return {
             "cpu": str(os.cpu_count() or 1),
             "ephemeral-storage": f"{disk.f_blocks * disk.f_frsize // _KI}Ki",
             "memory": f"{self.memory_bytes // _KI}Ki",
             "pods": str(PODS_MAX),
         }
-        usable = f"{(self.memory_bytes - _RESERVED) // _KI}Ki"
+
+    def allocatable(self) -> dict[str, str]:
+        """Return what pods can have."""
+        return {**self.capacity(), "memory": f"{(self.memory_bytes - _RESERVED) // _KI}Ki"}
+
+    def status(self, problems: dict[str, str], now: datetime) -> dict[str, Any]:
+        """Return the status. `problems` are those of the container runtime."""
         return {
-            "capacity": capacity,
-            "allocatable": {**capacity, "memory": usable},
+            "capacity": self.capacity(),
+            "allocatable": self.allocatable(),
             "conditions": list(self._conditions(problems, rfc3339(now))),
             "addresses": [
                 {"type": "InternalIP", "address": self.address},

@@ -6,16 +6,17 @@ the other: first those that use more than they requested, then the least importa
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.disks import is_short
+from decube.parts.orchestrator.agent.disks import is_short, used_bytes
 from decube.parts.orchestrator.agent.memory import read_memory
 from decube.parts.orchestrator.agent.runtime.planning import ENDED
-from decube.parts.orchestrator.agent.runtime.wanted import NAME, NAMESPACE
+from decube.parts.orchestrator.agent.runtime.wanted import NAME, NAMESPACE, log_directory
 from decube.parts.orchestrator.schema.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ _PIDS_MIN: Final = 0.05
 _CHECK_S: Final = 10.0
 _CRITICAL: Final = 2_000_000_000
 """Pods with this priority stay: the node does not work without them."""
-_TITLES: Final = {MEMORY: "memory", DISK: "ephemeral-storage"}
+_TITLES: Final = {MEMORY: "memory", DISK: "ephemeral-storage", PIDS: "pids"}
 _log = structlog.get_logger("decube.agent")
 
 
@@ -54,13 +55,13 @@ async def evict_when_short(
     pods: Callable[[], Iterable[Object]],
     make_room: Callable[[], Awaitable[None]],
 ) -> None:
-    """End pods while the machine is short of memory or disk, until cancelled.
+    """End pods while the machine is short of something, until cancelled.
 
     `make_room` frees what no pod needs on the disk.
     """
     while True:
         await node.clock.sleep(_CHECK_S)
-        for shortage in (MEMORY, DISK):
+        for shortage in (MEMORY, DISK, PIDS):
             if shortage not in shortages(directory):
                 continue
             try:
@@ -79,10 +80,18 @@ async def _evict(node: Node, shortage: str, pods: Iterable[Object]) -> None:
     for use in await node.runtime.uses():
         place = (use.labels.get(NAMESPACE, ""), use.labels.get(NAME, ""))
         used[place] = used.get(place, 0) + _amount(use, shortage)
+    pods = list(pods)
+    for one in pods if shortage == DISK else ():
+        place = (one["metadata"]["namespace"], one["metadata"]["name"])
+        files = [log_directory(one, node.facts.logs), *empty_directories(node, one).values()]
+        used[place] = used.get(place, 0) + await asyncio.to_thread(used_bytes, *files)
     pod = first_to_go(pods, used, shortage)
-    if pod is None:
-        return
-    text = f"The node was low on resource: {_TITLES[shortage]}."
+    if pod is not None:
+        await evict(node, pod, f"The node was low on resource: {_TITLES[shortage]}.")
+
+
+async def evict(node: Node, pod: Object, text: str) -> None:
+    """Let a pod fail, after which its worker stops it. Raises `DecubeError`."""
     node.events.record(pod, "Evicted", text, is_warning=True)
     status = {"phase": "Failed", "reason": "Evicted", "message": text}
     await node.write_status(pod, {**pod.get("status", {}), **status})
@@ -108,8 +117,18 @@ def first_to_go(
     return min(candidates, key=rank, default=None)
 
 
+def empty_directories(node: Node, pod: Object) -> dict[str, Path]:
+    """Return the `emptyDir` volumes of a pod that are on the disk, by name."""
+    return {
+        one["name"]: node.volumes.place(pod, one["name"])
+        for one in pod["spec"].get("volumes", ())
+        if "emptyDir" in one and not one["emptyDir"].get("medium")
+    }
+
+
 def _amount(use: Use, shortage: str) -> int:
-    return use.memory_bytes if shortage == MEMORY else use.disk_bytes
+    """Return what a container uses. For processes only the priority counts, as for a kubelet."""
+    return {MEMORY: use.memory_bytes, DISK: use.disk_bytes}.get(shortage, 0)
 
 
 def _requested(pod: Object, resource: str) -> int:

@@ -37,6 +37,7 @@ from decube.parts.orchestrator.agent.runtime.pods import Pods
 from decube.parts.orchestrator.agent.runtime.static_pods import StaticPods
 from decube.parts.orchestrator.agent.runtime.wanted import Facts
 from decube.parts.orchestrator.agent.servers import Servers
+from decube.parts.orchestrator.agent.storage_limits import evict_beyond_limits
 from decube.parts.orchestrator.agent.streams.tasks import Tasks
 from decube.parts.orchestrator.agent.usage import report_usage
 from decube.parts.orchestrator.resources.number_ranges import DNS_ADDRESS
@@ -83,10 +84,8 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
     facts = Facts(options.logs, machine.memory_bytes, dns=(DNS_ADDRESS,))
     objects = ServiceObjects(api)
     manifests = Manifests(options.static_pods, options.name, clock)
-    policies = None
-    if is_free(options.cni):
-        policies = Policies(api, access, runtime, options.name, clock)
-    references = References(api, objects.services, clock)
+    policies = Policies(api, access, runtime, options.name, clock) if is_free(options.cni) else None
+    references = References(api, objects.services, machine.allocatable(), clock)
     csi = Csi(api, references, options, clock)
     node = Node(
         api,
@@ -116,6 +115,7 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         "events": node.events.run,
         "pods": pods.run,
         "pressure": partial(evict_when_short, node, options.data, pods.all, cleaning.make_room),
+        "storage-limits": partial(evict_beyond_limits, node, pods.all),
         "volumes": node.volumes.run,
         "csi": csi.run,
         "usage": partial(report_usage, api, runtime, options.name, clock),

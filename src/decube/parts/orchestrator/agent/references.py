@@ -10,7 +10,7 @@ from decube.kit.errors import NotFound, Unavailable
 from decube.parts.orchestrator.resources.provisioning import belongs_to
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from decube.client.kubernetes.objects import Kubernetes
     from decube.client.kubernetes.sharing import SharedFollower
@@ -26,6 +26,7 @@ _CLAIMS: Final = Resource("v1", "persistentvolumeclaims")
 _VOLUMES: Final = Resource("v1", "persistentvolumes")
 _DRIVERS: Final = Resource("storage.k8s.io/v1", "csidrivers")
 _ATTACHMENTS: Final = Resource("storage.k8s.io/v1", "volumeattachments")
+_RUNTIMES: Final = Resource("node.k8s.io/v1", "runtimeclasses")
 _TOKENS_MAX: Final = 10_000
 _RENEWED: Final = 0.8
 """The share of its time after which a token is replaced."""
@@ -52,7 +53,15 @@ class Claimed(NamedTuple):
 class References:
     """ConfigMaps and Secrets as they are now, and all Services."""
 
-    def __init__(self, api: Kubernetes, services: SharedFollower, clock: Clock) -> None:
+    def __init__(
+        self,
+        api: Kubernetes,
+        services: SharedFollower,
+        allocatable: Mapping[str, str],
+        clock: Clock,
+    ) -> None:
+        self.allocatable = allocatable
+        """What the node has for pods."""
         self._api = api
         self._clock = clock
         self._tokens: dict[tuple[str, str], tuple[Token, float]] = {}
@@ -126,6 +135,12 @@ class References:
             return False
         return True
 
+    async def handler_of(self, pod: Object) -> str:
+        """Return the handler of a pod's RuntimeClass, "" without one. Raises `DecubeError`."""
+        if not (name := pod["spec"].get("runtimeClassName")):
+            return ""
+        return str((await self._api.call("GET", _RUNTIMES.path(name=name)))["handler"])
+
     async def csi_driver(self, name: str) -> Object | None:
         """Return what is known of a CSI driver. Not all have an object."""
         try:
@@ -149,7 +164,7 @@ class References:
         return {name: base64.b64decode(text).decode() for name, text in data.items()}
 
     def services(self, namespace: str) -> Iterator[Object]:
-        """Return the Services of a namespace, and `default/kubernetes`."""
-        for (place, name), service in self._services.objects.items():
-            if place == namespace or (place, name) == ("default", "kubernetes"):
+        """Return the Services of a namespace."""
+        for (place, _), service in self._services.objects.items():
+            if place == namespace:
                 yield service

@@ -38,8 +38,17 @@ def test_texts_without_what_the_runtime_adds(query: str, text: bytes) -> None:
     assert b"".join(shown(LINES, read_wanted(query, NOW))) == text
 
 
+def test_times_of_a_log_can_have_any_zone() -> None:
+    """`--since` was wrong by hours on machines whose zone is not UTC."""
+    lines = [
+        b"2026-01-02T05:04:01.5+02:00 stdout F old",
+        b"2026-01-01T22:04:04.123456789-05:00 stdout F new",
+    ]
+    assert b"".join(shown(lines, read_wanted("sinceSeconds=2", NOW))) == b"new\n"
+
+
 def test_wrong_parameters_are_refused() -> None:
-    for query in ("tailLines=x", "sinceTime=yesterday", "limitBytes=-1"):
+    for query in ("tailLines=x", "sinceTime=yesterday", "limitBytes=-1", f"sinceSeconds={10**12}"):
         with pytest.raises(Invalid):
             read_wanted(query, NOW)
 

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.agent.runtime.planning import (
     has_ended,
     plan,
 )
-from decube.parts.orchestrator.agent.runtime.runs import FAILURES, Runs
+from decube.parts.orchestrator.agent.runtime.runs import FAILURES, IMAGE, Runs
 
 NOW_NS = 10**18
 HEALTHY = Health()
@@ -165,3 +165,33 @@ def test_an_ephemeral_container_starts_once_and_does_not_wait() -> None:
     item["spec"]["ephemeralContainers"] = [{"name": "shell"}]
     assert steps(item, run("broken")) == ["start shell"]
     assert steps(item, run("broken"), run("shell", "exited", 1)) == []
+
+
+def test_a_container_with_another_image_starts_again() -> None:
+    """`kubectl set image` had no effect on a running pod."""
+    item, old = pod("a", policy="Never"), {IMAGE: "web:1"}
+    item["spec"]["containers"][0]["image"] = "web:1"
+    assert steps(item, run("a", annotations=old)) == []
+    item["spec"]["containers"][0]["image"] = "web:2"
+    assert steps(item, run("a", annotations=old)) == ["stop a"]
+    assert steps(item, run("a", "exited", 137, annotations=old)) == ["start a"]
+
+
+def test_a_container_can_have_its_own_rules_for_restarts() -> None:
+    item = pod("a")
+    rule = {"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}
+    item["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+    assert steps(item, run("a", "exited", 42)) == ["start a"]
+    assert steps(item, run("a", "exited", 1)) == ["end"]
+
+
+def test_containers_stop_when_their_pod_has_lost_its_network() -> None:
+    """They ran on next to their successors."""
+    lost = (sandbox(is_ready=False),)
+    assert steps(pod("a"), run("a"), pods=lost) == ["stop a"]
+    assert steps(pod("a"), run("a", "exited", 137), pods=lost) == ["pod 1"]
+
+
+def test_finished_work_is_not_repeated_after_a_reboot() -> None:
+    item, pods = pod("a", "b", policy="OnFailure"), (sandbox(is_ready=False), sandbox(1))
+    assert steps(item, run("a", "exited"), run("b", "exited", 255), pods=pods) == ["start b"]

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from decube.parts.orchestrator.agent.pressure import MEMORY, first_to_go
+from decube.parts.orchestrator.agent.disks import used_bytes
+from decube.parts.orchestrator.agent.pressure import MEMORY, PIDS, first_to_go
 from decube.parts.orchestrator.agent.runtime.planning import Stop, StopPod, plan
 from decube.parts.orchestrator.agent.runtime.runs import Runs
+from decube.parts.orchestrator.agent.storage_limits import excess
 
 from .test_planning import HEALTHY, NOW_NS, run, sandbox
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 
 def pod(name: str, requested: str = "0", priority: int = 0, **status: str) -> dict[str, Any]:
@@ -42,3 +47,28 @@ def test_a_pod_that_was_ended_stops_whatever_its_policy() -> None:
     assert isinstance(steps[0], Stop)
     steps = plan(item, Runs([sandbox()], [run("a", "exited")]), lambda _: HEALTHY, NOW_NS).steps
     assert isinstance(steps[0], StopPod)
+
+
+def test_without_processes_the_least_important_pod_goes() -> None:
+    pods = [pod("important", priority=10), pod("other")]
+    assert first_to_go(pods, {}, PIDS) is pods[1]
+
+
+def test_limits_of_storage_count_containers_and_volumes() -> None:
+    item = pod("a")
+    item["spec"]["containers"][0]["resources"] = {"limits": {"ephemeral-storage": "100"}}
+    item["spec"]["volumes"] = [{"name": "cache", "emptyDir": {"sizeLimit": "50"}}]
+    assert excess(item, {"a": 50}, {"cache": 50}) == ""
+    assert 'volume "cache"' in excess(item, {}, {"cache": 51})
+    assert "Container a" in excess(item, {"a": 101}, {})
+    assert "total limit" in excess(item, {"a": 60}, {"cache": 50})
+    assert excess(pod("free"), {"a": 10**12}, {}) == ""
+
+
+def test_the_use_of_a_directory_has_no_files_of_others(tmp_path: Path) -> None:
+    (tmp_path / "own" / "deep").mkdir(parents=True)
+    (tmp_path / "own" / "deep" / "file").write_bytes(b"x" * 100_000)
+    (tmp_path / "other").mkdir()
+    (tmp_path / "other" / "link").symlink_to(tmp_path / "own")
+    assert used_bytes(tmp_path / "own", tmp_path / "missing") >= 100_000
+    assert used_bytes(tmp_path / "other") < 100_000

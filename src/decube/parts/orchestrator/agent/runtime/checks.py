@@ -67,11 +67,11 @@ async def _get(request: Object, target: Target) -> str:
     host = request.get("host") or target.address
     port, context = _port(request["port"], target.container), None
     if request.get("scheme", "HTTP").upper() == "HTTPS":
-        context = ssl.create_default_context()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     fields = {one["name"].lower(): one["value"] for one in request.get("httpHeaders", ())}
     fields = {"host": f"{host}:{port}", "user-agent": "kube-probe/1.37", "accept": "*/*", **fields}
-    path = quote(request.get("path") or "/", safe="/?&=%:@+,;!$'()*~#[]")
+    path = quote("/" + request.get("path", "").removeprefix("/"), safe="/?&=%:@+,;!$'()*~#[]")
     lines = [f"GET {path} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
     text = "\r\n".join((*lines, "connection: close", "", "")).encode("latin-1", "replace")
     reader, writer = await asyncio.open_connection(host, port, ssl=context, limit=_HEADER_BYTES_MAX)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Any, Final
+from collections import ChainMap
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.wanted import expand
+from decube.parts.orchestrator.agent.runtime.wanted import expand, limits_of
+from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS
 from decube.parts.orchestrator.schema.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -16,16 +18,30 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import Object
 
 _NANO: Final = 10**9
+_API: Final = {
+    "metadata": {"name": "kubernetes"},
+    "spec": {"clusterIP": API_ADDRESS, "ports": [{"name": "https", "port": 443}]},
+}
 
 
-async def variables(pod: Object, container: Object, known: References) -> dict[str, str]:
-    """Return the variables of a container. Raises `NotConfigured`."""
+def links(pod: Object, known: References) -> dict[str, str]:
+    """Return the variables that name Services. The API has them even before any is known."""
+    found = _links(_API)
+    if pod["spec"].get("enableServiceLinks", True):
+        for service in known.services(pod["metadata"]["namespace"]):
+            found |= _links(service)
+    return found
+
+
+async def variables(
+    pod: Object, container: Object, known: References, linked: dict[str, str]
+) -> dict[str, str]:
+    """Return the own variables of a container, which can refer to `linked` ones.
+
+    Raises `NotConfigured`, and other `DecubeError`s.
+    """
     namespace = pod["metadata"]["namespace"]
     found: dict[str, str] = {}
-    has_links = pod["spec"].get("enableServiceLinks", True)
-    for service in known.services(namespace):
-        if has_links or service["metadata"]["name"] == "kubernetes":
-            found |= _links(service)
     for source in container.get("envFrom", ()):
         values = await _all_of(source, namespace, known)
         prefix = source.get("prefix", "")
@@ -33,7 +49,7 @@ async def variables(pod: Object, container: Object, known: References) -> dict[s
     for one in container.get("env", ()):
         name, source = one["name"], one.get("valueFrom")
         if source is None:
-            found[name] = expand(one.get("value", ""), found)
+            found[name] = expand(one.get("value", ""), ChainMap(found, linked))
         elif (value := await _value(source, pod, container, known)) is not None:
             found[name] = value
     return found
@@ -52,7 +68,7 @@ async def _value(source: Object, pod: Object, container: Object, known: Referenc
     if reference := source.get("fieldRef"):
         return field_of(pod, reference["fieldPath"])
     if reference := source.get("resourceFieldRef"):
-        return amount_of(pod, container, reference)
+        return amount_of(pod, container, reference, known.allocatable)
     for kind in ("configMap", "secret"):
         if (reference := source.get(f"{kind}KeyRef")) is None:
             continue
@@ -104,13 +120,20 @@ def _quoted(text: str) -> str:
     return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
-def amount_of(pod: Object, container: Object, reference: Object) -> str:
-    """Return a limit or request of a container as a number of its divisor."""
+def amount_of(
+    pod: Object, container: Object, reference: Object, allocatable: Mapping[str, str]
+) -> str:
+    """Return a limit or request of a container as a number of its divisor.
+
+    Without a limit, a container can use all that the node has for pods.
+    """
     named = reference.get("containerName", container["name"])
     containers = [*pod["spec"]["containers"], *pod["spec"].get("initContainers", ())]
     chosen = next((one for one in containers if one["name"] == named), container)
     side, _, resource = reference["resource"].partition(".")
-    amounts: Mapping[str, Any] = chosen.get("resources", {}).get(side, {})
+    amounts = chosen.get("resources", {}).get("requests", {})
+    if side == "limits":
+        amounts = {**allocatable, **limits_of(pod, chosen)}
     divisor = parse_quantity(str(reference.get("divisor") or "1")).nano or _NANO
     return str(-(-parse_quantity(str(amounts.get(resource, "0"))).nano // divisor))
 

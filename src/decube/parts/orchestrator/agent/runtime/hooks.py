@@ -26,10 +26,8 @@ class Hooks:
         self, pod: Object, container: Object, run: ContainerState, left_s: float
     ) -> None:
         """Run what a container wants before it is stopped, at most for the rest of its time."""
-        hook = container.get("lifecycle", {}).get("preStop")
-        if hook:
-            target = self._target(pod, container, run.id)
-            await self._run(pod, target, hook, left_s, "FailedPreStopHook")
+        target, hook = self._target(pod, container, run.id), container["lifecycle"]["preStop"]
+        await self._run(pod, target, hook, left_s, "FailedPreStopHook")
 
     async def after_start(self, pod: Object, container: Object, container_id: str) -> bool:
         """Run what a container wants after its start. Return whether that worked."""

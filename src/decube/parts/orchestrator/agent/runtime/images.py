@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 import re
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import Object
 
 _FIRST_S, _LONGEST_S = 10.0, 300.0
+_DOUBLINGS_MAX: Final = 5
 _REPEATED: Final = re.compile(r'failed to (?:pull and unpack image|resolve reference) "[^"]*": ')
 _DOCKER_HUB: Final = "docker.io"
 
@@ -37,7 +39,12 @@ class ImageKeeper:
         self._references = references
         self._events = events
         self._clock = clock
-        self._failures: dict[str, tuple[int, float, str]] = {}
+        self._failures: dict[str, dict[str, tuple[int, float, str]]] = {}
+        """By pod and image: another pod can have the right login."""
+
+    def forget(self, uid: str) -> None:
+        """Forget the failures of a pod that is gone."""
+        self._failures.pop(uid, None)
 
     async def ensure(self, pod: Object, container: Object) -> None:
         """Have the image of a container. Raises `Blocked`."""
@@ -56,7 +63,8 @@ class ImageKeeper:
             await self._pull(pod, name, image)
 
     async def _pull(self, pod: Object, name: str, image: str) -> None:
-        failures, again_s, fault = self._failures.get(image, (0, 0.0, ""))
+        known = self._failures.setdefault(pod["metadata"]["uid"], {})
+        failures, again_s, fault = known.get(image, (0, 0.0, ""))
         left_s = again_s - self._clock.monotonic_s()
         if left_s > 0:
             text = f'Back-off pulling image "{image}": {fault}'
@@ -66,13 +74,13 @@ class ImageKeeper:
         try:
             await self._fetch(pod, image)
         except DecubeError as error:
-            pause_s = min(_FIRST_S * 2**failures, _LONGEST_S)
+            pause_s = min(_FIRST_S * 2 ** min(failures, _DOUBLINGS_MAX), _LONGEST_S)
             reason = _REPEATED.sub("", error.message)
-            self._failures[image] = (failures + 1, self._clock.monotonic_s() + pause_s, reason)
+            known[image] = (failures + 1, self._clock.monotonic_s() + pause_s, reason)
             text = f'failed to pull image "{image}": {reason}'
             self._events.record(pod, "Failed", text, container=name, is_warning=True)
             raise Blocked(name, ("ErrImagePull", text), pause_s) from error
-        self._failures.pop(image, None)
+        known.pop(image, None)
         text = f'Successfully pulled image "{image}"'
         self._events.record(pod, "Pulled", text, container=name)
 
@@ -116,7 +124,15 @@ def logins_in(data: Mapping[str, str], registry: str) -> list[Login]:
     found = []
     for server, login in servers.items():
         host = server.removeprefix("https://").removeprefix("http://").partition("/")[0]
-        if host == registry or (registry == _DOCKER_HUB and host.endswith(_DOCKER_HUB)):
+        if _matches(host, registry) or (
+            registry == _DOCKER_HUB and host.endswith(f".{_DOCKER_HUB}")
+        ):
             known = {name: str(login.get(name, "")) for name in ("username", "password", "auth")}
             found.append(Login(**known, identity_token=str(login.get("identitytoken", ""))))
     return found
+
+
+def _matches(pattern: str, registry: str) -> bool:
+    """Return whether a host such as `*.example.com` stands for a registry."""
+    wanted, found = pattern.split("."), registry.split(".")
+    return len(wanted) == len(found) and all(map(fnmatchcase, found, wanted))

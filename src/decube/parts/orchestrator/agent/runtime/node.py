@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 from decube.client.kubernetes.pods import delete_stopped, write_status
 from decube.kit.errors import Conflict, NotFound
 from decube.parts.orchestrator.agent.events import Events
-from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.runtime.hooks import Hooks
 from decube.parts.orchestrator.agent.runtime.images import ImageKeeper
 from decube.parts.orchestrator.agent.runtime.log_ends import last_words
@@ -24,7 +23,6 @@ from decube.parts.orchestrator.agent.runtime.wanted import (
     NAMESPACE,
     UID,
     log_directory,
-    security_of,
 )
 from decube.parts.orchestrator.agent.volumes.keeper import Volumes
 
@@ -41,6 +39,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.network.policies import Policies
     from decube.parts.orchestrator.agent.references import References
     from decube.parts.orchestrator.agent.runtime.static_pods import StaticPods
+    from decube.parts.orchestrator.agent.runtime.statuses import Reason
     from decube.parts.orchestrator.agent.runtime.wanted import Facts
     from decube.parts.orchestrator.resources.kinds import Object
 
@@ -82,6 +81,8 @@ class Node:
         self.volumes = Volumes(directory, self.references, csi, self.events, clock)
         self.probes = Probes(runtime, self.events, self._wake)
         self.hooks = Hooks(runtime, self.events)
+        self.waits: dict[str, dict[str, Reason]] = {}
+        """Why containers do not start, by the id of their pod and their name."""
         self._api = api
         self.clock = clock
         # How containers ended does not change any more.
@@ -150,26 +151,19 @@ class Node:
         if self._policies is not None:
             await self._policies.protect(uid, can_wait=uid not in self.static.pods)
 
-    async def check_user(self, pod: Object, container: Object) -> None:
-        """Refuse root in a container that must not have it. Raises `NotConfigured`."""
-        shared, own = pod["spec"].get("securityContext", {}), container.get("securityContext", {})
-        if not own.get("runAsNonRoot", shared.get("runAsNonRoot")):
-            return
-        user: object = security_of(pod, container).user
-        if user is None:
-            image = await self.runtime.images.find(container["image"])
-            user = "" if image is None else image.user
-        if user in (0, "", "0", "root"):
-            name = container["name"]
-            raise NotConfigured(f"container {name} has runAsNonRoot and would run as root")
+    async def write_status(self, pod: Object, status: Object, *, is_forced: bool = True) -> Object:
+        """Write the status of a pod, and return the pod; unchanged if it is another one now.
 
-    async def write_status(self, pod: Object, status: Object) -> Object:
-        """Write the status of a pod, and return the pod; unchanged if it is another one now."""
+        Unless it is forced, nothing is written over a newer version: that can have a condition of
+        another program, or the phase of an eviction.
+        """
         shown = self.static.in_api(pod)
         if shown is None:
             return {**pod, "status": status}
+        has_version = "resourceVersion" in shown["metadata"]
+        unchanged = ("uid", "resourceVersion") if has_version and not is_forced else ("uid",)
         try:
-            written = await write_status(self._api, shown, status)
+            written = await write_status(self._api, shown, status, unchanged)
         except (NotFound, Conflict):
             return {**pod, "status": status}
         return written if shown is pod else {**pod, "status": written["status"]}
@@ -182,6 +176,8 @@ class Node:
     async def forget(self, pod: Object) -> None:
         """Remove the logs of a pod, and what is known of it."""
         self.probes.forget(pod["metadata"]["uid"])
+        self.waits.pop(pod["metadata"]["uid"], None)
+        self.images.forget(pod["metadata"]["uid"])
         if self._policies is not None:
             self._policies.forget(pod["metadata"]["uid"])
         shutil.rmtree(log_directory(pod, self.facts.logs), ignore_errors=True)

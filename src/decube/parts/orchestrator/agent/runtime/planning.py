@@ -9,7 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from decube.parts.orchestrator.agent.runtime.runs import is_sidecar, pause_s, stop_order
+from decube.parts.orchestrator.agent.runtime.runs import (
+    is_outdated,
+    is_sidecar,
+    pause_s,
+    stop_order,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -36,10 +41,11 @@ class Start(NamedTuple):
 
 
 class Stop(NamedTuple):
-    """Stop a container that is broken or not needed any more."""
+    """Stop a container that is broken or not needed any more. A probe can have its own grace."""
 
     run: ContainerState
     reason: str
+    grace_s: float | None = None
 
 
 class StopPod(NamedTuple):
@@ -67,6 +73,7 @@ class Health(NamedTuple):
 
     has_started: bool = True
     fault: str = ""
+    grace_s: float | None = None
 
 
 def plan(pod: Object, runs: Runs, health: Callable[[str], Health], now_ns: int) -> Plan:
@@ -75,15 +82,19 @@ def plan(pod: Object, runs: Runs, health: Callable[[str], Health], now_ns: int) 
     if has_ended(pod, runs):
         return _end(pod, runs)
     if running is None:
+        if left := [run for run in runs.containers if run.state == "running"]:
+            return Plan([Stop(run, "has lost the network of its pod") for run in left])
         return Plan([StartPod(max((one.attempt + 1 for one in runs.pods), default=0))])
     planner = _Planner(pod, runs, running.id, health, now_ns)
     for container in pod["spec"].get("ephemeralContainers", ()):
         run = runs.latest(container["name"])
         if run is None or run.state == "created":
-            planner.steps.append(Start(container, None))
+            planner.steps.append(Start(container, run))
     if planner.begin():
+        policy = pod["spec"].get("restartPolicy", "Always")
         for container in pod["spec"]["containers"]:
-            planner.keep(container, pod["spec"].get("restartPolicy", "Always"))
+            if not _is_over(container, policy, runs):  # also in a former attempt of the pod
+                planner.keep(container, policy)
     return Plan(planner.steps, planner.again_s, tuple(planner.paused))
 
 
@@ -137,9 +148,13 @@ class _Planner:
         if run.state == "running":
             health = self._health(run.id)
             if health.fault:
-                self.steps.append(Stop(run, health.fault))
+                self.steps.append(Stop(run, health.fault, health.grace_s))
+            elif is_outdated(container, run):
+                self.steps.append(Stop(run, "has another image now"))
             return health.has_started
-        if is_repeated(policy, run):
+        if is_outdated(container, run):
+            self.steps.append(Start(container, run))
+        elif _is_repeated(container, policy, run):
             elapsed_s = (self._now_ns - run.finished_ns) / _NANO
             left_s = pause_s(run) - elapsed_s
             if left_s > 0 and elapsed_s >= 0:  # Otherwise the clock was set back.
@@ -150,9 +165,22 @@ class _Planner:
         return False
 
 
-def is_repeated(policy: str, run: ContainerState) -> bool:
-    """Return whether a container that has ended starts again."""
+def _is_repeated(container: Object, policy: str, run: ContainerState) -> bool:
+    """Return whether a container that has ended starts again. `policy` is that of its pod."""
+    for rule in container.get("restartPolicyRules", ()):
+        codes = rule.get("exitCodes", {})
+        if (run.exit_code in codes.get("values", ())) == (codes.get("operator") == "In"):
+            return True
+    policy = container.get("restartPolicy", policy)
     return policy == "Always" or (policy == "OnFailure" and run.exit_code != 0)
+
+
+def _is_over(container: Object, policy: str, runs: Runs) -> bool:
+    """Return whether a container has ended for good."""
+    run = runs.latest(container["name"])
+    if run is None or run.state != "exited":
+        return False
+    return not (_is_repeated(container, policy, run) or is_outdated(container, run))
 
 
 def has_ended(pod: Object, runs: Runs) -> bool:
@@ -161,15 +189,8 @@ def has_ended(pod: Object, runs: Runs) -> bool:
     if pod.get("status", {}).get("phase") in ENDED:
         return True  # also when somebody else has said so, to free a full node
     policy = spec.get("restartPolicy", "Always")
-    if policy == "Always":
-        return False
     for container in spec.get("initContainers", ()):
         run = runs.latest(container["name"])
-        if run is None or run.state != "exited" or is_sidecar(container):
-            continue
-        if run.exit_code and policy == "Never":
+        if run is not None and run.exit_code and _is_over(container, policy, runs):
             return True
-    found = [runs.latest(container["name"]) for container in spec["containers"]]
-    return all(
-        run is not None and run.state == "exited" and not is_repeated(policy, run) for run in found
-    )
+    return all(_is_over(container, policy, runs) for container in spec["containers"])

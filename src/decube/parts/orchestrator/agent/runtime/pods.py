@@ -159,11 +159,12 @@ class Pods:
             await asyncio.sleep(_LOOK_S)
 
     def _release_volumes(self) -> None:
-        """Unmount, once, the volumes of pods that neither the API nor the runtime has any more."""
+        """Remove, once, the volumes of pods that neither the API nor the runtime has any more."""
         if self._has_released or not self._is_complete:
             return
         self._has_released = True
-        for uid in self._node.volumes.csi.pods() - self._workers.keys():
+        wanted = self._workers.keys() | self._node.static.pods.keys()
+        for uid in self._node.volumes.pods() - wanted:
             self._remove(uid)
 
     def _remove(self, uid: str, namespace: str = "", name: str = "") -> None:

@@ -9,9 +9,10 @@ import asyncio
 import random  # noqa: TID251 - spreads probes that began together
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.runtime.checks import Target, check
 from decube.parts.orchestrator.agent.runtime.planning import Health
+from decube.parts.orchestrator.agent.runtime.wanted import expand
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,14 +31,21 @@ _KINDS: Final = {
 
 
 class _Watched:
-    """What the probes of a run say until now."""
+    """What the probes of a run say until now. `status` is what a former agent wrote about it."""
 
-    def __init__(self, uid: str, container: Object) -> None:
+    def __init__(self, uid: str, container: Object, status: Object) -> None:
         self.uid = uid
-        self.has_started = not container.get("startupProbe")
-        self.is_ready = not container.get("readinessProbe")
+        self.started = asyncio.Event()
+        if status.get("started") or not container.get("startupProbe"):
+            self.started.set()
+        self.is_ready = bool(status.get("ready")) or not container.get("readinessProbe")
         self.fault = ""
+        self.grace_s: float | None = None
         self.tasks: list[asyncio.Task[None]] = []
+
+    @property
+    def has_started(self) -> bool:
+        return self.started.is_set()
 
 
 class Probes:
@@ -54,7 +62,9 @@ class Probes:
     def health(self, run_id: str) -> Health:
         """Return what probes say about a run."""
         found = self._watched.get(run_id)
-        return Health() if found is None else Health(found.has_started, found.fault)
+        if found is None:
+            return Health()
+        return Health(found.has_started, found.fault, found.grace_s)
 
     def judged(
         self, pod: Object, runs: Runs, address: str
@@ -95,11 +105,13 @@ class Probes:
             task.cancel()
 
     def _begin(self, pod: Object, container: Object, target: Target) -> None:
-        found = _Watched(pod["metadata"]["uid"], container)
+        found = _Watched(pod["metadata"]["uid"], container, _status_of(pod, target.container_id))
         self._watched[target.container_id] = found
         for kind in _KINDS:
-            if probe := container.get(kind):
-                work = self._repeat(pod, found, kind, probe, target)
+            if (probe := container.get(kind)) and not (
+                kind == "startupProbe" and found.has_started
+            ):
+                work = self._repeat(pod, found, kind, _with_variables(probe, container), target)
                 name = f"probe-{container['name']}"
                 found.tasks.append(asyncio.create_task(work, name=name))
 
@@ -109,25 +121,35 @@ class Probes:
         """Probe until the run ends. A startup probe ends with its first success."""
         period_s = probe.get("periodSeconds", 10)
         await asyncio.sleep(probe.get("initialDelaySeconds", 0))
+        if kind != "startupProbe":
+            await found.started.wait()
         successes = failures = 0
         while True:
-            if kind == "startupProbe" or found.has_started:
-                try:
-                    fault = await check(probe, target, probe.get("timeoutSeconds", 1))
-                except DecubeError as error:
-                    fault = error.message
+            fault = await self._check(pod, kind, probe, target)
+            if fault is not None:
                 successes, failures = (0, failures + 1) if fault else (successes + 1, 0)
-                if fault:
-                    text = f"{_KINDS[kind]} probe failed: {fault}"
-                    name = target.container["name"]
-                    self._events.record(pod, "Unhealthy", text, container=name, is_warning=True)
-                if successes >= probe.get("successThreshold", 1):
-                    self._judge(found, kind, fault="")
-                    if kind == "startupProbe":
-                        return
-                elif failures >= probe.get("failureThreshold", 3):
-                    self._judge(found, kind, fault=f"failed {_KINDS[kind].lower()} probe")
+            if successes >= probe.get("successThreshold", 1):
+                self._judge(found, kind, fault="")
+                if kind == "startupProbe":
+                    return
+            elif failures >= probe.get("failureThreshold", 3):
+                if kind != "readinessProbe":
+                    found.grace_s = probe.get("terminationGracePeriodSeconds")
+                self._judge(found, kind, fault=f"failed {_KINDS[kind].lower()} probe")
             await asyncio.sleep(period_s * random.uniform(0.95, 1.0))  # noqa: S311 - no secret
+
+    async def _check(self, pod: Object, kind: str, probe: Object, target: Target) -> str | None:
+        """Return what is wrong with a container, "" if nothing, None if the runtime is away."""
+        try:
+            fault = await check(probe, target, probe.get("timeoutSeconds", 1))
+        except Unavailable:
+            return None
+        except DecubeError as error:
+            fault = error.message
+        if fault:
+            text, name = f"{_KINDS[kind]} probe failed: {fault}", target.container["name"]
+            self._events.record(pod, "Unhealthy", text, container=name, is_warning=True)
+        return fault
 
     def _judge(self, found: _Watched, kind: str, fault: str) -> None:
         before = (found.has_started, found.is_ready, found.fault)
@@ -136,6 +158,22 @@ class Probes:
         elif fault:
             found.fault = fault
         elif kind == "startupProbe":
-            found.has_started = True
+            found.started.set()
         if before != (found.has_started, found.is_ready, found.fault):
             self._changed(found.uid)
+
+
+def _status_of(pod: Object, run_id: str) -> Object:
+    """Return what the status of a pod says about a run, {} if nothing."""
+    status = pod.get("status", {})
+    known = (*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ()))
+    return next((one for one in known if one.get("containerID", "").endswith(f"/{run_id}")), {})
+
+
+def _with_variables(probe: Object, container: Object) -> Object:
+    """Replace `$(NAME)` in a command by the variables whose values the pod itself has."""
+    if "exec" not in probe:
+        return probe
+    values = {one["name"]: one["value"] for one in container.get("env", ()) if "value" in one}
+    command = [expand(word, values) for word in probe["exec"].get("command", ())]
+    return {**probe, "exec": {"command": command}}

@@ -10,6 +10,8 @@ if TYPE_CHECKING:
 
 FAILURES: Final = "agent.decube.io/failures"
 """The annotation of a container: how often it has ended in a row before this start."""
+IMAGE: Final = "agent.decube.io/image"
+"""The annotation of a container: the image as its pod named it at this start."""
 _STEADY_NS: Final = 600 * 10**9
 """After this time, a container starts at once again when it ends."""
 _FIRST_S, _LONGEST_S = 10, 300
@@ -51,6 +53,11 @@ def pause_s(run: ContainerState) -> int:
     """Return how long a container that has ended pauses before it starts again."""
     failures = failures_of(run)
     return 0 if failures <= 1 else min(_FIRST_S * 2 ** (failures - 2), _LONGEST_S)
+
+
+def is_outdated(container: Object, run: ContainerState) -> bool:
+    """Return whether the pod names another image than the one with which a run began."""
+    return IMAGE in run.annotations and run.annotations[IMAGE] != container["image"]
 
 
 def is_sidecar(container: Object) -> bool:

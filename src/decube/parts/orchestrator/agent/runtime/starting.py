@@ -5,15 +5,21 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from decube.kit.errors import DecubeError
+from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.ending import whole_grace_s
-from decube.parts.orchestrator.agent.runtime.environment import variables
+from decube.parts.orchestrator.agent.runtime.ending import stop_container, whole_grace_s
+from decube.parts.orchestrator.agent.runtime.environment import links, variables
 from decube.parts.orchestrator.agent.runtime.planning import Start, StartPod, Stop
-from decube.parts.orchestrator.agent.runtime.wanted import Materials, container_of, pod_of
+from decube.parts.orchestrator.agent.runtime.refusals import refuse_root, refuse_unsupported
+from decube.parts.orchestrator.agent.runtime.wanted import (
+    Materials,
+    container_of,
+    log_directory,
+    pod_of,
+)
 
 if TYPE_CHECKING:
-    from decube.containers.types import PodState
+    from decube.containers.types import Pod, PodState
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.agent.runtime.planning import Step
     from decube.parts.orchestrator.agent.runtime.runs import Runs
@@ -39,6 +45,9 @@ class Starter:
     def __init__(self, node: Node, waits: dict[str, Reason]) -> None:
         self._node = node
         self._waits = waits
+        self._handler: str | None = None
+        self._variables: dict[str, dict[str, str]] = {}
+        """The last ones of each container, with which it restarts while the server is away."""
 
     async def do(self, pod: Object, step: Step, runs: Runs, addresses: list[str]) -> None:
         """Do a step of a plan for these runs. Raises `Blocked`, or `DecubeError` of the runtime."""
@@ -47,55 +56,59 @@ class Starter:
             if runs.pod is not None:
                 await self._start(node.with_addresses(pod, addresses), step, runs, runs.pod)
         elif isinstance(step, StartPod):
-            await self._prepare(pod)
-            wanted = pod_of(pod, step.attempt, node.facts)
-            wanted.log_directory.mkdir(parents=True, exist_ok=True)
-            try:
-                await node.runtime.run_pod(wanted)
-            except DecubeError as error:
-                text = f"Failed to create pod sandbox: {error.message}"
-                node.events.record(pod, "FailedCreatePodSandBox", text, is_warning=True)
-                raise
+            await self._start_pod(pod, step.attempt, runs)
         elif isinstance(step, Stop):
             text = f"Stopping container {step.run.name}: it {step.reason}"
             node.events.record(pod, "Killing", text, container=step.run.name)
-            await node.runtime.stop(step.run.id, whole_grace_s(pod))
+            await stop_container(node, pod, step.run, step.grace_s or whole_grace_s(pod))
         else:
             # Others can then have the volumes of a pod that has ended.
             await node.volumes.csi.unmount(pod["metadata"]["uid"])
             await node.runtime.stop_pod(step.pod_id)
 
+    async def _start_pod(self, pod: Object, attempt: int, runs: Runs) -> None:
+        """Start the pod itself, after its former attempts have given their addresses back."""
+        node, used = self._node, {run.pod_id for run in runs.containers}
+        for old in runs.pods:
+            await (node.runtime.stop_pod if old.id in used else node.runtime.remove_pod)(old.id)
+        await self._prepare(pod)
+        try:
+            wanted = await self._pod_of(pod, attempt)
+            wanted.log_directory.mkdir(parents=True, exist_ok=True)
+            await node.runtime.run_pod(wanted)
+        except DecubeError as error:
+            text = f"Failed to create pod sandbox: {error.message}"
+            node.events.record(pod, "FailedCreatePodSandBox", text, is_warning=True)
+            raise
+
+    async def _pod_of(self, pod: Object, attempt: int) -> Pod:
+        if self._handler is None:
+            self._handler = await self._node.references.handler_of(pod)
+        return pod_of(pod, attempt, self._node.facts, self._handler)
+
     async def _prepare(self, pod: Object) -> None:
         """Create the volumes of a pod. Raises `Blocked`."""
+        name = pod["spec"]["containers"][0]["name"]
         try:
             await self._node.volumes.prepare(pod)
         except DecubeError as error:
             text = f"MountVolume.SetUp failed: {error.message}"
             self._node.events.record(pod, "FailedMount", text, is_warning=True)
-            name = pod["spec"]["containers"][0]["name"]
             raise Blocked(name, ("ContainerCreating", error.message), _RETRY_S) from error
+        self._waits.pop(name, None)
 
     async def _start(self, pod: Object, step: Start, runs: Runs, running: PodState) -> None:
         """Start a container with its image, variables and files."""
         node, container, name = self._node, step.container, step.container["name"]
         await asyncio.gather(node.images.ensure(pod, container), node.protect(pod))
-        wanted_pod = pod_of(pod, running.attempt, node.facts)
+        wanted_pod = await self._pod_of(pod, running.attempt)
         try:
-            environment = await variables(pod, container, node.references)
-            mounts = await node.volumes.mounts(pod, container, environment)
-            await node.check_user(pod, container)
-            observed = _observed(container, runs)
+            materials = await self._materials(pod, container, runs)
         except NotConfigured as error:
             reason = ("CreateContainerConfigError", error.message)
             node.events.record(pod, "Failed", f"Error: {error.message}", container=name)
             raise Blocked(name, reason, _RETRY_S) from error
-        wanted = container_of(
-            pod,
-            container,
-            step.after,
-            Materials(environment, mounts, observed),
-            node.facts.memory_bytes,
-        )
+        wanted = container_of(pod, container, step.after, materials, node.facts.memory_bytes)
         (wanted_pod.log_directory / name).mkdir(parents=True, exist_ok=True)
         try:
             started = await node.runtime.create(running.id, wanted_pod, wanted)
@@ -112,6 +125,33 @@ class Starter:
         if step.after is not None:
             await self._remove_old(pod, name, started)
 
+    async def _materials(self, pod: Object, container: Object, runs: Runs) -> Materials:
+        """Collect what a container needs. Raises `NotConfigured`, and other `DecubeError`s."""
+        node, name = self._node, container["name"]
+        refuse_unsupported(pod, container)
+        image_user = await self._image_user(pod, container)
+        refuse_root(pod, container, image_user)
+        linked = links(pod, node.references)
+        try:
+            self._variables[name] = await variables(pod, container, node.references, linked)
+        except Unavailable:
+            if name not in self._variables:
+                raise
+        environment = linked | self._variables[name]
+        mounts = await node.volumes.mounts(pod, container, environment)
+        return Materials(environment, mounts, _observed(container, runs), image_user)
+
+    async def _image_user(self, pod: Object, container: Object) -> str:
+        """Return the user of a container's image, if a setting depends on it."""
+        settings = {
+            **pod["spec"].get("securityContext", {}),
+            **container.get("securityContext", {}),
+        }
+        if "runAsUser" in settings or settings.keys().isdisjoint(("runAsNonRoot", "runAsGroup")):
+            return ""
+        image = await self._node.runtime.images.find(container["image"])
+        return "" if image is None else image.user
+
     async def _remove_old(self, pod: Object, name: str, started: str) -> None:
         """Keep only the last run before the new one, for its log and its exit code."""
         runs = await self._node.runs_of(pod["metadata"]["uid"])
@@ -119,8 +159,11 @@ class Starter:
             (run for run in runs.containers if run.name == name and run.id != started),
             key=lambda run: run.attempt,
         )
+        logs = log_directory(pod, self._node.facts.logs) / name
         for run in old[:-1]:
             await self._node.runtime.remove(run.id)
+            for file in logs.glob(f"{run.attempt}.log*"):
+                file.unlink(missing_ok=True)
 
 
 def _observed(container: Object, runs: Runs) -> str:

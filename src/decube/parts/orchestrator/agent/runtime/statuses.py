@@ -29,6 +29,7 @@ class Seen(NamedTuple):
 
     `waits` says why containers do not start, by name. `ready` has the ids of runs whose probes say
     so, and `started` those that have started completely. `runtime` begins the ids of containers.
+    With `is_last` the pod was deleted and has stopped, so that its phase is final.
     """
 
     host: str
@@ -37,17 +38,22 @@ class Seen(NamedTuple):
     started: frozenset[str]
     ready: frozenset[str]
     runtime: str = "containerd"
+    is_last: bool = False
 
 
 def status_of(pod: Object, runs: Runs, seen: Seen, now: datetime) -> dict[str, Any]:
     """Return the new status of a pod."""
     spec, before = pod["spec"], pod.get("status", {})
-    inits = [_container(one, runs, seen) for one in spec.get("initContainers", ())]
-    mains = [_container(one, runs, seen) for one in spec["containers"]]
-    are_begun = any(runs.latest(one["name"]) for one in spec["containers"])
+    inits = [_init(one, runs, seen) for one in spec.get("initContainers", ())]
+    usual = "PodInitializing" if inits else "ContainerCreating"
+    mains = [_container(one, runs, seen, usual) for one in spec["containers"]]
+    are_begun = any(runs.latest(one["name"]) for one in spec["containers"]) or all(
+        status["started"] if is_sidecar(one) else status["ready"]
+        for one, status in zip(spec.get("initContainers", ()), inits, strict=True)
+    )
     status = {name: before[name] for name in _KEPT if name in before}
     status |= {
-        "phase": _phase(pod, runs, mains),
+        "phase": _phase(pod, runs, mains, is_last=seen.is_last),
         "hostIP": seen.host,
         "hostIPs": [{"ip": seen.host}],
         "containerStatuses": mains,
@@ -78,11 +84,11 @@ _KEPT: Final = (
 """What others have written into the status."""
 
 
-def _phase(pod: Object, runs: Runs, mains: list[dict[str, Any]]) -> str:
+def _phase(pod: Object, runs: Runs, mains: list[dict[str, Any]], *, is_last: bool) -> str:
     before: str = pod.get("status", {}).get("phase", "")
     if before in ENDED:
         return before
-    if has_ended(pod, runs):
+    if is_last or has_ended(pod, runs):
         names = [one["name"] for one in pod["spec"]["containers"]]
         names += [
             one["name"] for one in pod["spec"].get("initContainers", ()) if not is_sidecar(one)
@@ -97,8 +103,8 @@ def _phase(pod: Object, runs: Runs, mains: list[dict[str, Any]]) -> str:
     return "Running" if has_run else "Pending"
 
 
-def _container(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
-    """Return the status of one container."""
+def _container(container: Object, runs: Runs, seen: Seen, usual: str) -> dict[str, Any]:
+    """Return the status of one container. `usual` is why it waits if nothing is wrong."""
     name = container["name"]
     run = runs.latest(name)
     last = None if run is None else runs.before(run)
@@ -109,14 +115,12 @@ def _container(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
         "restartCount": 0 if run is None else run.attempt,
         "ready": run is not None and run.id in seen.ready,
         "started": run is not None and run.id in seen.started,
-        "state": {"waiting": {"reason": "PodInitializing"}},
+        "state": {"waiting": {"reason": usual}},
         "lastState": {},
     }
     if run is None:
         if wait := seen.waits.get(name):
             status["state"] = _waiting(wait)
-        elif not runs.containers and "initContainers" not in container:
-            status["state"] = {"waiting": {"reason": "ContainerCreating"}}
         return status
     status["containerID"] = f"{seen.runtime}://{run.id}"
     if last is not None:
@@ -132,9 +136,17 @@ def _container(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
     return status
 
 
+def _init(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
+    """Return the status of an init container. Unless it is a sidecar, it is ready when done."""
+    status = _container(container, runs, seen, "PodInitializing")
+    if not is_sidecar(container):
+        status["ready"] = status["state"].get("terminated", {}).get("exitCode") == 0
+    return status
+
+
 def _ephemeral(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
     """Return the status of a container that was added to a running pod. It has no probes."""
-    status = _container(container, runs, seen)
+    status = _container(container, runs, seen, "ContainerCreating")
     del status["started"]
     return {**status, "ready": False}
 
@@ -184,7 +196,6 @@ def _conditions(
     spec, phase = pod["spec"], status["phase"]
     found = status.get("conditions") or []
     has_ended = phase in ENDED
-    is_initialized = are_begun or has_ended or not spec.get("initContainers")
     sidecar_names = {one["name"] for one in spec.get("initContainers", ()) if is_sidecar(one)}
     watched = [
         *status["containerStatuses"],
@@ -207,7 +218,7 @@ def _conditions(
     has_network = bool(status.get("podIP")) and not has_ended
     for kind, is_true, why in (
         ("PodReadyToStartContainers", has_network, {}),
-        ("Initialized", is_initialized, {"reason": "ContainersNotInitialized"}),
+        ("Initialized", are_begun, {"reason": "ContainersNotInitialized"}),
         ("Ready", not gated, gated),
         ("ContainersReady", not faults, faults),
     ):

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.containers.types import Container, Names, Pod, Port, Security
-from decube.parts.orchestrator.agent.runtime.runs import FAILURES, failures_of
+from decube.containers.types import Container, Pod, Port, Security
+from decube.parts.orchestrator.agent.runtime.names import hostname_of, names_of
+from decube.parts.orchestrator.agent.runtime.runs import FAILURES, IMAGE, failures_of, is_sidecar
 from decube.parts.orchestrator.schema.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ NAMESPACE: Final = "io.kubernetes.pod.namespace"
 UID: Final = "io.kubernetes.pod.uid"
 CONTAINER: Final = "io.kubernetes.container.name"
 """The labels by which other tools, such as crictl, know pods and containers."""
-_SHARES_MIN: Final = 2
+_SHARES_MIN, _SHARES_MAX = 2, 262_144
 _BEST_EFFORT, _GUARANTEED = 1000, -997
 """Which processes the kernel kills first without memory."""
 MESSAGE_POLICY: Final = "io.kubernetes.container.terminationMessagePolicy"
@@ -39,8 +40,8 @@ class Facts(NamedTuple):
     domain: str = "cluster.local"
 
 
-def pod_of(pod: Object, attempt: int, facts: Facts) -> Pod:
-    """Return the pod without its containers."""
+def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> Pod:
+    """Return the pod without its containers. `handler` is that of its RuntimeClass."""
     metadata, spec = pod["metadata"], pod["spec"]
     security = spec.get("securityContext", {})
     containers = [*spec.get("initContainers", ()), *spec["containers"]]
@@ -51,7 +52,7 @@ def pod_of(pod: Object, attempt: int, facts: Facts) -> Pod:
         uid=metadata["uid"],
         attempt=attempt,
         log_directory=log_directory(pod, facts.logs),
-        hostname=spec.get("hostname", metadata["name"])[:63],
+        hostname=hostname_of(pod, facts.domain),
         labels={
             **metadata.get("labels", {}),
             NAME: metadata["name"],
@@ -59,8 +60,11 @@ def pod_of(pod: Object, attempt: int, facts: Facts) -> Pod:
             UID: metadata["uid"],
         },
         annotations=metadata.get("annotations", {}),
-        names=names_of(pod, facts),
-        ports=tuple(_ports(spec["containers"])),
+        names=names_of(pod, facts.dns, facts.domain),
+        ports=tuple(
+            _ports([*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"]])
+        ),
+        runtime_handler=handler,
         uses_host_network=bool(spec.get("hostNetwork")),
         uses_host_processes=bool(spec.get("hostPID")),
         uses_host_ipc=bool(spec.get("hostIPC")),
@@ -72,16 +76,21 @@ def pod_of(pod: Object, attempt: int, facts: Facts) -> Pod:
             group=security.get("runAsGroup"),
             groups=_groups(security),
             seccomp=_seccomp(security.get("seccompProfile")),
+            se_linux=security.get("seLinuxOptions") or {},
         ),
     )
 
 
 class Materials(NamedTuple):
-    """What a container gets from others: variables, files of volumes, and processes to observe."""
+    """What a container gets from others: variables, files of volumes, and processes to observe.
+
+    `image_user` is the user of its image, "" for root.
+    """
 
     environment: Mapping[str, str]
     mounts: tuple[Mount, ...]
     observes: str = ""
+    image_user: str = ""
 
 
 def container_of(
@@ -94,8 +103,8 @@ def container_of(
     """Return a container, which starts after another run if there was one."""
     environment = materials.environment
     name, attempt = container["name"], 0 if after is None else after.attempt + 1
-    resources = container.get("resources", {})
-    limits, requests = resources.get("limits", {}), resources.get("requests", {})
+    limits, requests = limits_of(pod, container), container.get("resources", {}).get("requests", {})
+    shares = _amount(requests or limits, "cpu").milli * 1024 // 1000
     has_ended = after is not None and after.state == "exited"
     failures = failures_of(after) if after is not None and has_ended else 0
     return Container(
@@ -116,6 +125,7 @@ def container_of(
         },
         annotations={
             FAILURES: str(failures),
+            IMAGE: container["image"],
             MESSAGE_POLICY: container.get("terminationMessagePolicy", "File"),
         },
         has_input=bool(container.get("stdin")),
@@ -123,31 +133,47 @@ def container_of(
         has_terminal=bool(container.get("tty")),
         memory_bytes=_amount(limits, "memory").value,
         cpus=_amount(limits, "cpu").milli / 1000,
-        cpu_shares=max(_SHARES_MIN, _amount(requests or limits, "cpu").milli * 1024 // 1000),
+        cpu_shares=min(max(_SHARES_MIN, shares), _SHARES_MAX),
         oom_score=_oom_score(pod, requests, memory_bytes),
-        security=security_of(pod, container),
+        security=security_of(pod, container, materials.image_user),
         observes=materials.observes,
     )
 
 
-def security_of(pod: Object, container: Object) -> Security:
+def limits_of(pod: Object, container: Object) -> dict[str, str]:
+    """Return the limits of a container, and those of its pod where it has none."""
+    shared = pod["spec"].get("resources", {}).get("limits", {})
+    return {**shared, **container.get("resources", {}).get("limits", {})}
+
+
+def security_of(pod: Object, container: Object, image_user: str) -> Security:
     """Return what a container may do: its own settings count before those of the pod."""
     shared = pod["spec"].get("securityContext", {})
     own = container.get("securityContext", {})
     capabilities = own.get("capabilities", {})
     is_privileged = bool(own.get("privileged"))
     may_gain = own.get("allowPrivilegeEscalation", True)
+    settings = {**shared, **own}
+    user, group, user_name = settings.get("runAsUser"), settings.get("runAsGroup"), ""
+    if user is None and group is not None:  # The runtime takes a group only with a user.
+        if image_user and not image_user.isdecimal():
+            user_name = image_user
+        else:
+            user = int(image_user or 0)
     return Security(
         is_privileged=is_privileged,
         may_gain_privileges=bool(may_gain) or is_privileged,
-        user=own.get("runAsUser", shared.get("runAsUser")),
-        group=own.get("runAsGroup", shared.get("runAsGroup")),
+        user=user,
+        user_name=user_name,
+        group=group,
         groups=_groups(shared),
         added_capabilities=tuple(capabilities.get("add", ())),
         dropped_capabilities=tuple(capabilities.get("drop", ())),
         has_read_only_root=bool(own.get("readOnlyRootFilesystem")),
         sees_all_of_proc=own.get("procMount") == "Unmasked",
-        seccomp=_seccomp(own.get("seccompProfile") or shared.get("seccompProfile")),
+        seccomp=_seccomp(settings.get("seccompProfile")),
+        app_armor=_app_armor(settings.get("appArmorProfile")),
+        se_linux=settings.get("seLinuxOptions") or {},
     )
 
 
@@ -155,34 +181,6 @@ def log_directory(pod: Object, logs: Path) -> Path:
     """Return where the logs of a pod are, as on Kubernetes."""
     metadata = pod["metadata"]
     return logs / f"{metadata['namespace']}_{metadata['name']}_{metadata['uid']}"
-
-
-def names_of(pod: Object, facts: Facts) -> Names | None:
-    """Return how a pod resolves names; None as the machine does."""
-    spec = pod["spec"]
-    policy, own = spec.get("dnsPolicy", "ClusterFirst"), spec.get("dnsConfig", {})
-    servers: tuple[str, ...] = ()
-    searches: tuple[str, ...] = ()
-    options: tuple[str, ...] = ()
-    uses_cluster = policy == "ClusterFirstWithHostNet" or (
-        policy == "ClusterFirst" and not spec.get("hostNetwork")
-    )
-    if uses_cluster and facts.dns:
-        places = (f"{pod['metadata']['namespace']}.svc.", "svc.", "")
-        servers = facts.dns
-        searches = tuple(f"{place}{facts.domain}" for place in places)
-        options = ("ndots:5",)
-    elif policy != "None" and not own:
-        return None
-    return Names(
-        servers=(*servers, *own.get("nameservers", ())),
-        searches=(*searches, *own.get("searches", ())),
-        options=(*options, *(_option(one) for one in own.get("options", ()))),
-    )
-
-
-def _option(option: Object) -> str:
-    return f"{option['name']}:{option['value']}" if option.get("value") else str(option["name"])
 
 
 def _ports(containers: list[Object]) -> list[Port]:
@@ -211,6 +209,13 @@ def _seccomp(profile: Mapping[str, str] | None) -> str:
     if profile["type"] == "RuntimeDefault":
         return "default"
     return f"/var/lib/kubelet/seccomp/{profile['localhostProfile']}"
+
+
+def _app_armor(profile: Mapping[str, str] | None) -> str:
+    if profile is None:
+        return ""
+    usual = {"RuntimeDefault": "default", "Unconfined": "unconfined"}
+    return usual.get(profile["type"]) or profile["localhostProfile"]
 
 
 def _expanded(words: list[str] | None, environment: Mapping[str, str]) -> tuple[str, ...]:
@@ -242,7 +247,7 @@ def _amount(amounts: Mapping[str, str], name: str) -> Any:  # noqa: ANN401 - a Q
 
 def _oom_score(pod: Object, requests: Mapping[str, str], memory_bytes: int) -> int:
     quality = pod.get("status", {}).get("qosClass", "BestEffort")
-    if quality == "Guaranteed":
+    if quality == "Guaranteed" or pod["spec"].get("priorityClassName") == "system-node-critical":
         return _GUARANTEED
     if quality == "BestEffort":
         return _BEST_EFFORT

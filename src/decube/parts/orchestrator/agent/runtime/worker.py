@@ -13,7 +13,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.cancellation import is_being_cancelled
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.runtime.ending import active_s_left, end
+from decube.parts.orchestrator.agent.runtime.ending import active_s_left, end, grace_s
 from decube.parts.orchestrator.agent.runtime.planning import plan
 from decube.parts.orchestrator.agent.runtime.starting import Blocked, Starter
 from decube.parts.orchestrator.agent.runtime.statuses import Seen, crash_loop, status_of
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.agent.runtime.planning import Step
     from decube.parts.orchestrator.agent.runtime.runs import Runs
-    from decube.parts.orchestrator.agent.runtime.statuses import Reason
     from decube.parts.orchestrator.resources.kinds import Object
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
@@ -46,7 +45,7 @@ class PodWorker:
         self._node = node
         self._changed = asyncio.Event()
         self._work: asyncio.Task[float | None] | None = None
-        self._waits: dict[str, Reason] = {}
+        self._waits = node.waits.setdefault(pod["metadata"]["uid"], {})
         self._starter = Starter(node, self._waits)
         self._addresses: dict[str, list[str]] = {}
         self._retries = Backoff(_RETRIES)
@@ -58,10 +57,11 @@ class PodWorker:
 
     def note(self, pod: Object | None) -> None:
         """Note a new version of the pod, None if it is gone from the API."""
-        was_ending = self.is_ending
+        was_ending, before_s = self.is_ending, grace_s(self.pod)
         self.is_gone = pod is None
         self.pod = pod or self.pod
-        if self.is_ending and not was_ending and self._work is not None:
+        is_sooner = not was_ending or grace_s(self.pod) < before_s
+        if self.is_ending and is_sooner and self._work is not None:
             self._work.cancel()
         self._changed.set()
 
@@ -110,6 +110,7 @@ class PodWorker:
         node, uid = self._node, self.pod["metadata"]["uid"]
         runs = await node.runs_of(uid)
         if self.is_ending:
+            self._waits.clear()  # No container starts again.
             await end(node, self.pod, runs, None if self.is_gone else self._report)
             return _OVER
         if (left_s := active_s_left(self.pod, node.now())) is not None and left_s <= 0:
@@ -157,12 +158,14 @@ class PodWorker:
             self._addresses = {running.id: await self._node.runtime.addresses_of(running.id)}
         return next(iter(self._addresses.values()), [])
 
-    async def _report(self, runs: Runs) -> None:
+    async def _report(self, runs: Runs, *, is_last: bool = False) -> None:
         """Write the status of the pod, if it has changed."""
         addresses = await self._addresses_in(runs)
         address = next(iter(addresses), self._node.address)
         started, ready = self._node.probes.judged(self.pod, runs, address)
-        seen = Seen(self._node.address, addresses, self._waits, started, ready)
+        seen = Seen(self._node.address, addresses, self._waits, started, ready, is_last=is_last)
         status = status_of(self.pod, runs, seen, self._node.now())
-        if status != self.pod.get("status"):
-            self.pod = await self._node.write_status(self.pod, status)
+        if status != (pod := self.pod).get("status"):
+            written = await self._node.write_status(pod, status, is_forced=self.is_ending)
+            if self.pod is pod:  # Otherwise the watch has brought a version that can be newer.
+                self.pod = written

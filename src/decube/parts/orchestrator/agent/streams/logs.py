@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qs
@@ -15,6 +15,8 @@ from decube.parts.orchestrator.agent.runtime.wanted import log_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
+    from typing import BinaryIO
 
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.agent.streams.tasks import Task
@@ -31,7 +33,7 @@ class Wanted(NamedTuple):
     follows: bool = False
     is_previous: bool = False
     has_times: bool = False
-    since: str = ""
+    since: datetime | None = None
     lines: int | None = None
     bytes_max: int | None = None
 
@@ -46,14 +48,15 @@ def read_wanted(query: str, now: datetime) -> Wanted:
             raise Invalid(f'{name} is not a number: "{text}"', field=name)
         return None if text is None else int(text)
 
-    since = found.get("sinceTime", "")
-    if (seconds := number("sinceSeconds")) is not None:
-        since = (now - timedelta(seconds=seconds)).isoformat()
-    if since:
-        try:
-            since = datetime.fromisoformat(since).astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")
-        except ValueError as error:
-            raise Invalid(f'sinceTime is not a time: "{since}"', field="sinceTime") from error
+    since = None
+    try:
+        if (seconds := number("sinceSeconds")) is not None:
+            since = now - timedelta(seconds=seconds)
+        elif text := found.get("sinceTime"):
+            since = datetime.fromisoformat(text).astimezone(UTC)
+    except (ValueError, OverflowError) as error:
+        text = found.get("sinceSeconds") or found["sinceTime"]
+        raise Invalid(f'the start of the log is not a time: "{text}"', field="sinceTime") from error
     true = ("true", "1")
     return Wanted(
         follows=found.get("follow") in true,
@@ -70,7 +73,9 @@ async def send_log(task: Task, node: Node, upstream: Upstream) -> None:
     wanted = read_wanted(task.query, node.now())
     runs = await node.runs_of(task.pod["uid"])
     run = runs.latest(task.container)
-    if run is not None and wanted.is_previous:
+    # While a container waits for its next run, the latest one is the previous one.
+    is_waiting = task.container in node.waits.get(task.pod["uid"], ())
+    if run is not None and wanted.is_previous and not (is_waiting and run.state == "exited"):
         run = runs.before(run)
     if run is None:
         place = f'container "{task.container}" in pod "{task.pod["name"]}"'
@@ -78,10 +83,6 @@ async def send_log(task: Task, node: Node, upstream: Upstream) -> None:
         raise NotFound(f"{what}{place} not found")
     directory = log_directory({"metadata": task.pod}, node.facts.logs)
     path = directory / task.container / f"{run.attempt}.log"
-
-    async def is_running() -> bool:
-        current = (await node.runs_of(task.pod["uid"])).latest(task.container)
-        return current is not None and current.id == run.id and current.state == "running"
 
     await upstream.begin(200, _PLAIN)
     left = wanted.bytes_max
@@ -100,19 +101,35 @@ async def send_log(task: Task, node: Node, upstream: Upstream) -> None:
             if left == 0 or (not data and (has_ended or not wanted.follows)):
                 return
             if not data:
-                if os.fstat(file.fileno()).st_ino != path.stat().st_ino:
-                    file = files.enter_context(path.open("rb"))  # the log was rotated
+                if _is_rotated(file, path):
+                    files.close()
+                    file = files.enter_context(path.open("rb"))
                     continue
-                has_ended = not await is_running()
+                has_ended = upstream.is_closed or not await _is_running(node, run.id)
                 await asyncio.sleep(0 if has_ended else _POLL_S)
+
+
+async def _is_running(node: Node, run_id: str) -> bool:
+    try:
+        return await node.runtime.exit_of(run_id) is None
+    except NotFound:
+        return False
+
+
+def _is_rotated(file: BinaryIO, path: Path) -> bool:
+    """Return whether the runtime has begun a new file, and nothing is left in the old one."""
+    with suppress(FileNotFoundError):  # It is renamed before that.
+        new, old = path.stat(), os.fstat(file.fileno())
+        return new.st_ino != old.st_ino and file.tell() >= old.st_size
+    return False
 
 
 def shown(lines: list[bytes], wanted: Wanted) -> Iterator[bytes]:
     """Return the texts of lines in a log file: `TIME STREAM TAG TEXT`."""
-    since = wanted.since.encode()
     for line in lines:
         time, _, tag, text = line.split(b" ", 3)
-        if since and time < since:
+        # The runtime writes the time of the machine's zone.
+        if wanted.since and datetime.fromisoformat(time.decode()) < wanted.since:
             continue
         start = time + b" " if wanted.has_times else b""
         yield start + text + (b"" if tag.startswith(b"P") else b"\n")

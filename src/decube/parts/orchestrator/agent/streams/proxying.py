@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Denied, Unavailable
 from decube.parts.orchestrator.agent.streams.runtime import HEAD_BYTES_MAX, read_head
-from decube.parts.orchestrator.agent.streams.upstream import copy
+from decube.parts.orchestrator.agent.streams.upstream import copy_both
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.node import Node
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
 _CONNECT_S_MAX: Final = 10.0
+_HEAD_S_MAX: Final = 300.0
 
 
 async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
@@ -49,12 +50,14 @@ async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
         writer.write(await upstream.reader.readexactly(length))
         await writer.drain()
         try:
-            status, headers = await read_head(reader)
+            async with asyncio.timeout(_HEAD_S_MAX):
+                status, headers = await read_head(reader)
         except (OSError, ValueError, IndexError, EOFError, asyncio.LimitOverrunError) as error:
-            text = f"port {task.port} of pod {task.pod['name']} does not speak HTTP"
+            text = f"port {task.port} of pod {task.pod['name']} gives no answer in HTTP"
             raise Unavailable(text) from error
         await upstream.begin(status, headers)
-        await copy(reader, upstream.writer)
+        # The second way ends when the client has gone, also if the pod is silent.
+        await copy_both(reader, writer, upstream)
     finally:
         with suppress(OSError):
             writer.close()
@@ -75,7 +78,7 @@ async def _address(task: Task, node: Node) -> str:
 
 def _any_certificate() -> ssl.SSLContext:
     """Return a context for pods, whose certificates no authority signs."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context

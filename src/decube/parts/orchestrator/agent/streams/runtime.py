@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, urlsplit
 
 from decube.kit.errors import NotFound, Unavailable
-from decube.parts.orchestrator.agent.streams.upstream import copy
+from decube.parts.orchestrator.agent.streams.upstream import copy_both
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.node import Node
@@ -39,16 +39,7 @@ async def connect_runtime(task: Task, node: Node, upstream: Upstream) -> None:
     try:
         writer.write("\r\n".join((*lines, "", "")).encode("latin-1"))
         await upstream.begin(*await read_head(reader))
-        ways = {
-            asyncio.create_task(copy(reader, upstream.writer), name="agent-stream-down"),
-            asyncio.create_task(copy(upstream.reader, writer), name="agent-stream-up"),
-        }
-        try:
-            await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for way in ways:
-                way.cancel()
-            await asyncio.gather(*ways, return_exceptions=True)
+        await copy_both(reader, writer, upstream)
     finally:
         with suppress(OSError):
             writer.close()

@@ -41,12 +41,18 @@ class Upstream:
             token = f"authorization: Bearer {access.token}\r\n" if access.token else ""
             head = f"POST {to.base}{path} HTTP/1.1\r\nhost: {to.host}:{to.port}\r\n{token}"
             writer.write(f"{head}content-length: 0\r\n\r\n".encode("latin-1"))
-            answer = await reader.readuntil(b"\r\n\r\n")
+            async with asyncio.timeout(_OPEN_S_MAX):
+                answer = await reader.readuntil(b"\r\n\r\n")
             if b" 101 " not in answer.partition(b"\r\n")[0]:
                 raise Unavailable("the server does not want this stream any more")
             yield cls(reader, writer)
         finally:
             writer.close()
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the server has ended the link, as it does when the client has gone."""
+        return self.reader.at_eof() or self.writer.is_closing()
 
     async def begin(self, status: int, headers: Sequence[tuple[str, str]]) -> None:
         """Send how the answer to the client begins."""
@@ -79,7 +85,23 @@ class Upstream:
         await self.writer.drain()
 
 
-async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def copy_both(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, upstream: Upstream
+) -> None:
+    """Pass bytes between a connection and the server until one of them ends."""
+    ways = {
+        asyncio.create_task(_copy(reader, upstream.writer), name="agent-stream-down"),
+        asyncio.create_task(_copy(upstream.reader, writer), name="agent-stream-up"),
+    }
+    try:
+        await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for way in ways:
+            way.cancel()
+        await asyncio.gather(*ways, return_exceptions=True)
+
+
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Pass bytes on until the end."""
     while data := await reader.read(_BYTES):
         writer.write(data)

@@ -41,9 +41,11 @@ async def _files(
         seconds = value.get("expirationSeconds", 3600)
         token = await known.token(pod, value.get("audience", ""), seconds)
         return {value["path"]: Content(token.text.encode(), mode)}
+    if kind not in KINDS:
+        raise NotConfigured(f"this node does not support {kind} in a projected volume")
     if kind == "downwardAPI":
         return {
-            item["path"]: Content(_own(pod, item).encode(), item.get("mode", mode))
+            item["path"]: Content(_own(pod, item, known).encode(), item.get("mode", mode))
             for item in value.get("items", ())
         }
     name = value.get("secretName") or value.get("name", "")
@@ -72,8 +74,8 @@ def _data(item: Mapping[str, Any]) -> dict[str, bytes]:
     }
 
 
-def _own(pod: Object, item: Object) -> str:
+def _own(pod: Object, item: Object, known: References) -> str:
     """Return a field of the pod, or a limit of one of its containers."""
     if reference := item.get("fieldRef"):
         return field_of(pod, reference["fieldPath"])
-    return amount_of(pod, pod["spec"]["containers"][0], item["resourceFieldRef"])
+    return amount_of(pod, pod["spec"]["containers"][0], item["resourceFieldRef"], known.allocatable)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _DATA: Final = "..data"
+_FOR_GROUP, _FOR_ALL = 0o440, 0o755
 
 
 class Content(NamedTuple):
@@ -31,7 +32,7 @@ class Content(NamedTuple):
 def write_files(directory: Path, files: Mapping[str, Content], now: datetime, group: int) -> bool:
     """Make a directory have exactly these files, and return whether that was a change.
 
-    The files belong to a group; -1 is that of this process.
+    The files belong to a group that can read them; -1 leaves their owner and mode as they are.
     """
     directory.mkdir(parents=True, exist_ok=True)
     if _present(directory) == {name: content.data for name, content in files.items()}:
@@ -42,8 +43,10 @@ def write_files(directory: Path, files: Mapping[str, Content], now: datetime, gr
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content.data)
         os.chown(path, -1, group)
-        path.chmod(content.mode)
+        path.chmod(content.mode | (_FOR_GROUP if group >= 0 else 0))
     fresh.mkdir(exist_ok=True)
+    for place in (directory, *fresh.glob("**/")):
+        place.chmod(_FOR_ALL)  # whatever the agent's umask
     before = (directory / _DATA).readlink() if (directory / _DATA).is_symlink() else None
     link = directory / "..data_tmp"
     link.unlink(missing_ok=True)
@@ -51,10 +54,11 @@ def write_files(directory: Path, files: Mapping[str, Content], now: datetime, gr
     link.replace(directory / _DATA)
     shown = {name.partition("/")[0] for name in files}
     for name in shown:
-        if not (directory / name).is_symlink():
+        if not os.path.lexists(directory / name):
             (directory / name).symlink_to(f"{_DATA}/{name}")
     for entry in directory.iterdir():
-        if not entry.name.startswith("..") and entry.name not in shown:
+        # What is not a link is the place of another mount.
+        if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in shown:
             entry.unlink()
     if before is not None:
         shutil.rmtree(directory / before, ignore_errors=True)

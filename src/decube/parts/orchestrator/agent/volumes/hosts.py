@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.agent.runtime.names import own_names
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import Object
 
+_OF_MACHINE: Final = Path("/etc/hosts")
 _START: Final = """\
 # managed by the agent of this node
 127.0.0.1\tlocalhost
@@ -16,11 +20,11 @@ _START: Final = """\
 
 def hosts_file(pod: Object, domain: str = "cluster.local") -> str:
     """Return the names of this machine, of the pod, and what its spec adds."""
-    metadata, spec = pod["metadata"], pod["spec"]
-    name = spec.get("hostname", metadata["name"])
-    names = [name]
-    if subdomain := spec.get("subdomain"):
-        names.insert(0, f"{name}.{subdomain}.{metadata['namespace']}.svc.{domain}")
-    entries = [(one["ip"], *names) for one in pod.get("status", {}).get("podIPs", ())]
-    entries += [(one["ip"], *one.get("hostnames", ())) for one in spec.get("hostAliases", ())]
-    return _START + "".join("\t".join(entry) + "\n" for entry in entries)
+    spec, start = pod["spec"], _START
+    entries = [(one["ip"], *one.get("hostnames", ())) for one in spec.get("hostAliases", ())]
+    if not spec.get("hostNetwork"):
+        addresses = pod.get("status", {}).get("podIPs", ())
+        entries[:0] = [(one["ip"], *own_names(pod, domain)) for one in addresses]
+    elif _OF_MACHINE.exists():
+        start = _OF_MACHINE.read_text("utf-8", "replace") + "\n"
+    return start + "".join("\t".join(entry) + "\n" for entry in entries)

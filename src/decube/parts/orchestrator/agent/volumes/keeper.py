@@ -7,19 +7,27 @@ import os
 import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakValueDictionary
 
 import structlog
 
 from decube.containers.types import Mount
-from decube.kit.errors import DecubeError, Internal
+from decube.kit.errors import DecubeError, Internal, system_reason
+from decube.parts.orchestrator.agent.csi.ownership import give_to_group
 from decube.parts.orchestrator.agent.mounts import mount_memory, unmount
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.wanted import expand
-from decube.parts.orchestrator.agent.volumes.contents import KINDS, contents_of
+from decube.parts.orchestrator.agent.volumes.contents import contents_of
 from decube.parts.orchestrator.agent.volumes.files import write_files
 from decube.parts.orchestrator.agent.volumes.hosts import hosts_file
 from decube.parts.orchestrator.agent.volumes.machine_paths import prepare_path
-from decube.parts.orchestrator.agent.volumes.sources import claim_of, inside, is_read_only
+from decube.parts.orchestrator.agent.volumes.sources import (
+    claim_of,
+    has_contents,
+    inside,
+    is_read_only,
+    make_places,
+    part_of,
+)
 from decube.parts.orchestrator.resources.provisioning import LOCAL, MADE_BY
 from decube.parts.orchestrator.schema.quantities import parse_quantity
 
@@ -57,6 +65,12 @@ class Volumes:
         self._events = events
         self._clock = clock
         self._pods: dict[str, Object] = {}
+        self._claims: dict[str, dict[str, Path]] = {}
+        """Where the claims of each pod are, so that its containers restart without the server."""
+        self._writing: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        for place in (self._directory, self._storage):
+            place.mkdir(parents=True, exist_ok=True)
+            place.chmod(0o700)  # Other users of the machine must not read Secrets.
 
     async def run(self) -> None:
         """Keep the volumes of running pods up to date until cancelled."""
@@ -86,16 +100,26 @@ class Volumes:
 
     async def adopt(self, pod: Object) -> None:
         """Keep the files of a running pod up to date, also if another agent has started it."""
-        if pod["metadata"]["uid"] not in self._pods:
-            self._pods[pod["metadata"]["uid"]] = pod
+        uid = pod["metadata"]["uid"]
+        before, self._pods[uid] = self._pods.get(uid), pod
+        if before is None or (_shows_itself(pod) and _marks(before) != _marks(pod)):
             await self._update(pod)
 
+    def pods(self) -> set[str]:
+        """Return the ids of the pods that have files or volumes here."""
+        return {place.name for place in _entries(self._directory)} | self.csi.pods()
+
     async def _update(self, pod: Object) -> None:
+        uid, name = pod["metadata"]["uid"], pod["metadata"]["name"]
         try:
-            await self._write_contents(pod)
-        except DecubeError as error:
-            name = pod["metadata"]["name"]
-            _log.warning("a volume cannot be updated", pod=name, error=error.message)
+            async with self._lock(uid):
+                if uid in self._pods:  # It can have been removed since, or have changed.
+                    await self._write_contents(self._pods[uid])
+        except (DecubeError, OSError) as error:
+            _log.warning("a volume cannot be updated", pod=name, error=str(error))
+
+    def _lock(self, uid: str) -> asyncio.Lock:
+        return self._writing.setdefault(uid, asyncio.Lock())
 
     async def _remove_unwanted(self) -> None:
         """Remove the directories of persistent volumes that were deleted."""
@@ -108,16 +132,20 @@ class Volumes:
 
     async def prepare(self, pod: Object) -> None:
         """Create the volumes of a pod. Can be repeated. Raises `DecubeError`."""
-        group = _group_of(pod)
-        for volume in pod["spec"].get("volumes", ()):
-            if "hostPath" in volume:
-                prepare_path(volume["hostPath"])
-            elif "emptyDir" in volume:
-                await asyncio.to_thread(self._make_empty, pod, volume, group)
-            else:
-                await self._mount(pod, volume)
-        await self._write_contents(pod)
-        self._pods[pod["metadata"]["uid"]] = pod
+        uid, group = pod["metadata"]["uid"], _group_of(pod)
+        try:
+            for volume in pod["spec"].get("volumes", ()):
+                if "hostPath" in volume:
+                    prepare_path(volume["hostPath"])
+                elif "emptyDir" in volume:
+                    await asyncio.to_thread(self._make_empty, pod, volume, group)
+                else:
+                    await self._mount(pod, volume)
+            async with self._lock(uid):
+                await self._write_contents(pod)
+        except OSError as error:
+            raise Internal(f"{error.filename}: {system_reason(error)}") from error
+        self._pods[uid] = pod
 
     async def _mount(self, pod: Object, volume: Object, *, is_renewal: bool = False) -> None:
         """Mount a volume if a driver does that, or renew it."""
@@ -129,17 +157,31 @@ class Volumes:
                 await self.csi.mount_claimed(
                     pod, found, is_read_only=is_read_only(volume), is_renewal=is_renewal
                 )
+            elif not is_renewal:
+                await self._make_local(pod, volume, found.volume)
+
+    async def _make_local(self, pod: Object, volume: Object, persistent: Object) -> None:
+        """Prepare a persistent volume that is a directory of this machine."""
+        path = self._directory_of(persistent)
+        security = pod["spec"].get("securityContext", {})
+        is_owned = "local" in persistent["spec"] or _is_made_here(persistent)
+        if "fsGroup" in security and is_owned and not is_read_only(volume):
+            is_checked = security.get("fsGroupChangePolicy") == "OnRootMismatch"
+            await asyncio.to_thread(give_to_group, path, security["fsGroup"], is_checked=is_checked)
 
     async def _write_contents(self, pod: Object) -> None:
         for volume in pod["spec"].get("volumes", ()):
-            if any(kind in volume for kind in KINDS):
+            if has_contents(volume):
                 files = await contents_of(pod, volume, self._references)
-                place, now = self._place(pod, volume["name"]), self._clock.now()
+                place, now = self.place(pod, volume["name"]), self._clock.now()
                 await asyncio.to_thread(write_files, place, files, now, _group_of(pod))
 
     def _make_empty(self, pod: Object, volume: Object, group: int) -> None:
         """Create an empty directory, on the disk or in memory."""
-        place = self._place(pod, volume["name"])
+        if volume["emptyDir"].get("medium", "") not in ("", "Memory"):
+            medium = volume["emptyDir"]["medium"]
+            raise NotConfigured(f"volume {volume['name']}: this node does not support {medium}")
+        place = self.place(pod, volume["name"])
         place.mkdir(parents=True, exist_ok=True)
         place.chmod(0o777)
         if volume["emptyDir"].get("medium") == "Memory" and not place.is_mount():
@@ -158,16 +200,15 @@ class Volumes:
     ) -> tuple[Mount, ...]:
         """Return the files that a container gets. Raises `NotConfigured`."""
         volumes = {one["name"]: one for one in pod["spec"].get("volumes", ())}
-        found = []
+        found: list[Mount] = []
         for mount in container.get("volumeMounts", ()):
             volume = volumes[mount["name"]]
             source = await self._source(pod, volume)
-            part = mount.get("subPath") or expand(mount.get("subPathExpr", ""), environment)
             spreads: Any = _SPREADS.get(mount.get("mountPropagation", ""), "")
             found.append(
                 Mount(
                     path=mount["mountPath"],
-                    source=str(inside(source, part)),
+                    source=str(inside(source, part_of(mount, environment))),
                     is_read_only=bool(mount.get("readOnly")) or is_read_only(volume),
                     spreads=spreads,
                 )
@@ -184,7 +225,11 @@ class Volumes:
                 )
             )
         paths = {mount.path for mount in found}
-        return (*found, *(one for one in self._usual(pod, container) if one.path not in paths))
+        found += [one for one in self._usual(pod, container) if one.path not in paths]
+        for mount, outer in zip(container.get("volumeMounts", ()), found, strict=False):
+            if has_contents(volumes[mount["name"]]):
+                make_places(outer, found)
+        return tuple(found)
 
     def _usual(self, pod: Object, container: Object) -> list[Mount]:
         """Return `/etc/hosts`, and the file in which a container leaves a last message."""
@@ -194,11 +239,11 @@ class Volumes:
         message.write_bytes(b"")
         message.chmod(0o666)
         path = container.get("terminationMessagePath", "/dev/termination-log")
-        found = [Mount(path=path, source=str(message))]
-        if not pod["spec"].get("hostNetwork"):
-            (own / _HOSTS).write_text(hosts_file(pod))
-            found.append(Mount(path="/etc/hosts", source=str(own / _HOSTS)))
-        return found
+        hosts, text = own / _HOSTS, hosts_file(pod)
+        if not hosts.exists() or hosts.read_text("utf-8", "replace") != text:  # Others read it.
+            hosts.write_text(text)
+            hosts.chmod(0o644)
+        return [Mount(path=path, source=str(message)), Mount(path="/etc/hosts", source=str(hosts))]
 
     def message_of(self, uid: str, container: str) -> str:
         """Return the last message of a container that has ended."""
@@ -213,42 +258,68 @@ class Volumes:
         uid = pod["metadata"]["uid"]
         await self.csi.unmount(uid)
         self._pods.pop(uid, None)
-        await asyncio.to_thread(remove_volumes, self._directory / uid)
+        self._claims.pop(uid, None)
+        async with self._lock(uid):
+            await asyncio.to_thread(remove_volumes, self._directory / uid)
 
     async def _source(self, pod: Object, volume: Object) -> Path:
         """Return where a volume is. Raises `NotConfigured`."""
         if "hostPath" in volume:
             return Path(str(volume["hostPath"]["path"]))
-        if "emptyDir" in volume or any(kind in volume for kind in KINDS):
-            return self._place(pod, volume["name"])
+        if "emptyDir" in volume or has_contents(volume):
+            return self.place(pod, volume["name"])
         if "csi" in volume:
             return self.csi.find(pod["metadata"]["uid"], volume["name"])
         if claim := claim_of(pod, volume):
-            return await self._claimed(pod, claim)
+            known = self._claims.setdefault(pod["metadata"]["uid"], {})
+            if claim not in known:
+                known[claim] = await self._claimed(pod, claim)
+            return known[claim]
         kind = next((name for name in volume if name != "name"), "none")
         raise NotConfigured(f"volume {volume['name']}: this node does not support {kind}")
 
     async def _claimed(self, pod: Object, claim: str) -> Path:
         """Return the directory of a persistent volume."""
         _, volume = await self._references.claimed(pod["metadata"]["namespace"], claim)
-        if volume["metadata"].get("annotations", {}).get(MADE_BY) == LOCAL:
-            path = self._storage / str(volume["metadata"]["name"])
-            prepare_path({"path": path})
-            return path
         if "csi" in volume["spec"]:
             return self.csi.find(pod["metadata"]["uid"], volume["metadata"]["name"])
-        for kind in ("local", "hostPath"):
-            if found := volume["spec"].get(kind):
-                prepare_path({"path": found["path"]})
-                return Path(str(found["path"]))
-        raise NotConfigured(f"this node does not support the kind of volume of claim {claim}")
+        return self._directory_of(volume)
 
-    def _place(self, pod: Object, name: str) -> Path:
+    def _directory_of(self, volume: Object) -> Path:
+        """Return the directory of a persistent volume without a driver. Raises `NotConfigured`."""
+        name, spec = volume["metadata"]["name"], volume["spec"]
+        if _is_made_here(volume):
+            path = self._storage / str(name)
+            if not path.exists():
+                path.mkdir()
+                path.chmod(0o777)  # Containers run as any user.
+            return path
+        if not (found := spec.get("local") or spec.get("hostPath")):
+            text = f"volume {name}: this node supports only the kinds csi, local and hostPath"
+            raise NotConfigured(text)
+        prepare_path(found)
+        return Path(str(found["path"]))
+
+    def place(self, pod: Object, name: str) -> Path:
+        """Return the directory of a volume that only this pod has."""
         return self._directory / str(pod["metadata"]["uid"]) / "volumes" / name
 
 
 def _entries(directory: Path) -> list[Path]:
     return list(directory.iterdir()) if directory.exists() else []
+
+
+def _is_made_here(volume: Object) -> bool:
+    return bool(volume["metadata"].get("annotations", {}).get(MADE_BY) == LOCAL)
+
+
+def _shows_itself(pod: Object) -> bool:
+    """Return whether a volume can have labels or annotations of the pod."""
+    return any("downwardAPI" in one or "projected" in one for one in pod["spec"].get("volumes", ()))
+
+
+def _marks(pod: Object) -> tuple[object, object]:
+    return pod["metadata"].get("labels"), pod["metadata"].get("annotations")
 
 
 def _group_of(pod: Object) -> int:

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+import os
+import posixpath
+import stat
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.agent.references import NotConfigured
+from decube.parts.orchestrator.agent.runtime.wanted import expand
+from decube.parts.orchestrator.agent.volumes.contents import KINDS
 
 if TYPE_CHECKING:
-    from pathlib import Path
+    from collections.abc import Iterable, Mapping
 
+    from decube.containers.types import Mount
     from decube.parts.orchestrator.resources.kinds import Object
 
 
@@ -20,19 +27,56 @@ def claim_of(pod: Object, volume: Object) -> str:
     return name
 
 
+def has_contents(volume: Object) -> bool:
+    """Return whether the agent writes the files of a volume."""
+    return any(kind in volume for kind in KINDS)
+
+
 def is_read_only(volume: Object) -> bool:
-    """Return whether a pod must not change a volume of a claim or driver."""
+    """Return whether a pod must not change a volume."""
     source = volume.get("persistentVolumeClaim") or volume.get("csi") or {}
-    return bool(source.get("readOnly"))
+    return bool(source.get("readOnly")) or has_contents(volume)
+
+
+def part_of(mount: Object, environment: Mapping[str, str]) -> str:
+    """Return which part of its volume a mount has, "" for all. Raises `NotConfigured`."""
+    if not (expression := mount.get("subPathExpr")):
+        return str(mount.get("subPath", ""))
+    # Without this, pods that should each have a directory would share one.
+    part = expand(expression, {name: value for name, value in environment.items() if value})
+    if "$(" in part and "$$" not in expression:
+        raise NotConfigured(f"subPathExpr {expression} needs a variable that has no value")
+    return part
 
 
 def inside(source: Path, part: str) -> Path:
     """Return a part of a volume. Links in the volume must not lead out of it."""
     if not part:
         return source
-    path = source / part
-    if not path.resolve().is_relative_to(source.resolve()):
+    root = source.resolve()
+    path = (root / part).resolve()
+    if not path.is_relative_to(root):
         raise NotConfigured(f"the path {part} leads out of its volume")
-    if not path.exists():
-        path.mkdir(parents=True)
+    # Users that may write to the volume may also write to its parts.
+    mode = stat.S_IMODE(root.stat().st_mode)
+    for place in reversed((path, *path.parents)):
+        if not place.exists():
+            place.mkdir(exist_ok=True)
+            place.chmod(mode)
     return path
+
+
+def make_places(outer: Mount, mounts: Iterable[Mount]) -> None:
+    """Create the places of the mounts inside a read-only one, where the runtime cannot."""
+    root = PurePosixPath(posixpath.normpath(f"/{outer.path.lstrip('/')}"))
+    for mount in mounts:
+        path = PurePosixPath(posixpath.normpath(f"/{mount.path.lstrip('/')}"))
+        if root not in path.parents:
+            continue
+        place = Path(outer.source, path.relative_to(root))
+        if not os.path.lexists(place):
+            place.parent.mkdir(parents=True, exist_ok=True)
+            if Path(mount.source).is_dir():
+                place.mkdir()
+            else:
+                place.touch()

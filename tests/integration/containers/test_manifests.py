@@ -1,0 +1,239 @@
+"""What the manifests of usual charts ask of a node works as on Kubernetes."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.agent import Agent, Cluster
+from tests.support.containerd import IMAGE, Containerd
+from tests.support.images import Image
+from tests.support.orchestrator import PROGRAMS
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+Object = dict[str, Any]
+WAIT = "trap 'exit 0' TERM; sleep 1000 & wait"
+"""Ends at once when it is asked to."""
+
+
+@pytest.fixture(scope="module")
+def shared(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with containerd.network.entered(), Cluster(tmp_path_factory.mktemp("cluster")) as running:
+        running.ensure_started()
+        agent = Agent(running, containerd, "one", "127.0.0.1")
+        running.agents.append(agent)
+        agent.start()
+        yield running
+        agent.stop()
+
+
+@pytest.fixture
+def cluster(shared: Cluster, containerd: Containerd) -> Iterator[Cluster]:
+    yield shared
+    shared.kubectl("delete", "pods", "--all", "--timeout=30s")
+    wait_until(lambda: not containerd.pods(), "nothing is left of the pods")
+
+
+def container(script: str, name: str = "main", **more: object) -> Object:
+    return {"name": name, "image": IMAGE, "command": ["sh", "-c", script], **more}
+
+
+def create(cluster: Cluster, kind: str, name: str, version: str = "v1", **more: object) -> None:
+    item = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **more}
+    cluster.kubectl("create", "-f", "-", given=json.dumps(item))
+
+
+def wait_for_ready(cluster: Cluster) -> None:
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=30s")
+
+
+def main_of(cluster: Cluster) -> Object:
+    found: Object = cluster.pod("web")["status"].get("containerStatuses", [{"state": {}}])[0]
+    return found
+
+
+def test_a_user_who_is_not_root_can_use_all_volumes(cluster: Cluster) -> None:
+    """Claims, parts of volumes and Secrets with a strict mode belonged to root alone."""
+    create(cluster, "Secret", "keys", stringData={"key": "value"})
+    create(cluster, "ConfigMap", "site", data={"page": "text"})
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    create(cluster, "PersistentVolumeClaim", "data", spec=claim)
+    volumes = [
+        {"name": "data", "persistentVolumeClaim": {"claimName": "data"}},
+        {"name": "empty", "emptyDir": {}},
+        {"name": "keys", "secret": {"secretName": "keys", "defaultMode": 0o400}},
+        {"name": "site", "configMap": {"name": "site"}},
+    ]
+    mounts = [
+        {"name": "data", "mountPath": "/data"},
+        {"name": "empty", "mountPath": "/cache", "subPath": "app/cache"},
+        {"name": "site", "mountPath": "/site"},
+        {"name": "keys", "mountPath": "/site/keys"},
+    ]
+    script = (
+        "touch /data/a /cache/a; stat -c %g /data/a /cache/a; cat /site/page /site/keys/key; "
+        "echo; grep ' /site ' /proc/mounts | grep -c ' ro,'; test $CPUS -gt 0"
+    )
+    cpus = {"name": "CPUS", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}}
+    cluster.run_pod(
+        "web",
+        containers=[container(script, volumeMounts=mounts, env=[cpus])],
+        volumes=volumes,
+        securityContext={"runAsUser": 1001, "fsGroup": 2002, "runAsNonRoot": True},
+        restartPolicy="Never",
+    )
+    wait_until(lambda: "terminated" in main_of(cluster)["state"], "the container has ended")
+    assert cluster.kubectl("logs", "web").split() == ["2002", "2002", "textvalue", "1"]
+    assert main_of(cluster)["state"]["terminated"]["exitCode"] == 0
+
+
+def test_changes_of_a_running_pod_reach_it(cluster: Cluster, containerd: Containerd) -> None:
+    """Its files kept the first labels, and its container the first image."""
+    items = [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]
+    main = container(WAIT, volumeMounts=[{"name": "own", "mountPath": "/own"}])
+    cluster.run_pod(
+        "web",
+        containers=[main],
+        volumes=[{"name": "own", "downwardAPI": {"items": items}}],
+        readinessGates=[{"conditionType": "example.com/open"}],
+    )
+    cluster.kubectl("wait", "--for=condition=ContainersReady", "pod/web", "--timeout=30s")
+    gate = {"status": {"conditions": [{"type": "example.com/open", "status": "True"}]}}
+    cluster.kubectl("patch", "pod", "web", "--subresource=status", "-p", json.dumps(gate))
+    wait_for_ready(cluster)
+    cluster.kubectl("label", "pod", "web", "role=leader")
+    read = ("exec", "web", "--", "cat", "/own/labels")
+    wait_until(lambda: 'role="leader"' in cluster.kubectl(*read), "the new label")
+    containerd.add(Image(("VERSION=2",)), "localhost/busybox:2")
+    cluster.kubectl("set", "image", "pod/web", "main=localhost/busybox:2")
+    wait_until(lambda: (one := main_of(cluster))["restartCount"] == 1 and one["ready"], "a restart")
+    assert "VERSION=2" in cluster.kubectl("exec", "web", "--", "env")
+
+
+def test_hooks_run_before_every_stop(cluster: Cluster, tmp_path: Path) -> None:
+    """Not those of sidecars, nor after a failed probe. A deleted pod stayed `Running`."""
+
+    def hooked(name: str, **more: object) -> Object:
+        hook = {"preStop": {"exec": {"command": ["sh", "-c", f"echo {name} >> /out/stops"]}}}
+        mounts = [{"name": "out", "mountPath": "/out"}]
+        return container(WAIT, name, lifecycle=hook, volumeMounts=mounts, **more)
+
+    probe = {"exec": {"command": ["test", "-f", "$(FILE)"]}, "failureThreshold": 1}
+    file = [{"name": "FILE", "value": "/out/stops"}]
+    cluster.run_pod(
+        "web",
+        containers=[hooked("main", livenessProbe={**probe, "timeoutSeconds": 20}, env=file)],
+        initContainers=[hooked("side", restartPolicy="Always")],
+        volumes=[{"name": "out", "hostPath": {"path": str(tmp_path)}}],
+        terminationGracePeriodSeconds=20,
+    )
+    wait_until(lambda: (one := main_of(cluster)).get("restartCount") and one["ready"], "a restart")
+    cluster.kubectl("patch", "pod", "web", "-p", '{"metadata": {"finalizers": ["a.example/b"]}}')
+    cluster.kubectl("delete", "pod", "web", "--wait=false")
+    wait_until(lambda: cluster.pod("web")["status"]["phase"] != "Running", "the last phase")
+    cluster.kubectl("patch", "pod", "web", "-p", '{"metadata": {"finalizers": null}}')
+    assert (tmp_path / "stops").read_text().split() == ["main", "main", "side"]
+
+
+def test_a_second_deletion_shortens_the_grace_period(cluster: Cluster) -> None:
+    cluster.run_pod("web", terminationGracePeriodSeconds=1000)
+    wait_for_ready(cluster)
+    cluster.kubectl("delete", "pod", "web", "--wait=false")
+    wait_until(lambda: "Killing" in cluster.kubectl("events", "--for=pod/web"), "it stops")
+    cluster.kubectl("delete", "pod", "web", "--grace-period=1", "--timeout=30s")
+
+
+def test_a_pod_never_runs_without_the_isolation_that_it_wants(cluster: Cluster) -> None:
+    """`runtimeClassName` and `hostUsers` were ignored."""
+    create(cluster, "RuntimeClass", "strict", "node.k8s.io/v1", handler="absent")
+    cluster.run_pod("strict", runtimeClassName="strict")
+    cluster.run_pod("web", hostUsers=False)
+    wait_until(lambda: '"absent"' in cluster.kubectl("events", "--for=pod/strict"), "a refusal")
+    wait_until(lambda: "does not support hostUsers" in str(main_of(cluster)), "a refusal")
+
+
+def test_a_ready_pod_stays_ready_when_its_agent_restarts(cluster: Cluster) -> None:
+    """Services lost all pods of the node until their probes had run again."""
+    probe = {"exec": {"command": ["sh", "-c", "echo >> /tmp/asked; test ! -f /tmp/bad"]}}
+    probe |= {"periodSeconds": 1, "failureThreshold": 1000}  # type: ignore[dict-item]
+    cluster.run_pod("web", containers=[container(WAIT, readinessProbe=probe)])
+    wait_for_ready(cluster)
+    cluster.kubectl("exec", "web", "--", "touch", "/tmp/bad")  # noqa: S108 - in the container
+    cluster.agents[0].stop()
+    cluster.agents[0].start()
+    count = ("exec", "web", "--", "sh", "-c", "wc -l < /tmp/asked")
+    before = int(cluster.kubectl(*count))
+    wait_until(lambda: int(cluster.kubectl(*count)) > before, "the next probe")
+    assert main_of(cluster)["ready"]
+
+
+def test_the_previous_log_is_that_of_the_last_crash(cluster: Cluster) -> None:
+    """It was that of the crash before."""
+    mounts = [{"name": "runs", "mountPath": "/runs"}]
+    main = container("echo >> /runs/all; wc -l < /runs/all; exit 1", volumeMounts=mounts)
+    cluster.run_pod("web", containers=[main], volumes=[{"name": "runs", "emptyDir": {}}])
+
+    def is_last() -> bool:
+        status = main_of(cluster)
+        if "CrashLoopBackOff" not in str(status["state"]):
+            return False
+        return int(cluster.kubectl("logs", "web", "--previous")) == status["restartCount"] + 1
+
+    wait_until(is_last, "the log of the last run")
+
+
+def test_logs_are_followed_and_commands_have_terminals(cluster: Cluster) -> None:
+    """The agent followed a silent log forever after its client had gone."""
+    cluster.run_pod("web", containers=[container(f"echo one; {WAIT}")])
+    wait_for_ready(cluster)
+    kubectl, environment = PROGRAMS / "kubectl", cluster.client_environment()
+    files = Path(f"/proc/{cluster.agents[0].pid}/fd")
+
+    def has_log_open() -> bool:
+        return any(os.path.realpath(one).endswith("/0.log") for one in files.iterdir())
+
+    follow = [kubectl, "logs", "-f", "web"]
+    with subprocess.Popen(follow, stdout=subprocess.PIPE, env=environment, text=True) as client:
+        try:
+            assert client.stdout is not None
+            assert client.stdout.readline() == "one\n"
+            ours, theirs = pty.openpty()
+            script = "test -t 0 && echo terminal > /proc/1/fd/1"
+            command = [kubectl, "exec", "-it", "web", "--", "sh", "-c", script]
+            subprocess.run(command, stdin=theirs, stdout=theirs, env=environment, check=True)
+            os.close(ours)
+            os.close(theirs)
+            assert client.stdout.readline() == "terminal\n"
+            assert has_log_open()
+        finally:
+            client.kill()
+    wait_until(lambda: not has_log_open(), "the agent has closed the log")
+
+
+def test_a_container_restarts_while_the_server_is_down(cluster: Cluster, tmp_path: Path) -> None:
+    """One with variables of a ConfigMap stayed down."""
+    create(cluster, "ConfigMap", "words", data={"WORD": "hello"})
+    script = "echo $WORD >> /out/starts; until rm /out/end 2> /dev/null; do sleep 0.1; done"
+    main = container(
+        script,
+        envFrom=[{"configMapRef": {"name": "words"}}],
+        volumeMounts=[{"name": "out", "mountPath": "/out"}],
+    )
+    volumes = [{"name": "out", "hostPath": {"path": str(tmp_path)}}]
+    cluster.run_pod("web", containers=[main], volumes=volumes)
+    wait_for_ready(cluster)
+    starts = tmp_path / "starts"
+    cluster.kill()
+    try:
+        (tmp_path / "end").touch()
+        wait_until(lambda: starts.exists() and starts.read_text() == "hello\n" * 2, "a restart")
+    finally:
+        cluster.ensure_started()
