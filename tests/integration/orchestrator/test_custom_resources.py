@@ -180,3 +180,23 @@ def test_a_budget_counts_the_replicas_of_a_custom_controller(server: Orchestrato
     server.kubectl("create", "pdb", "owned", "--selector=run=owned", "--max-unavailable=1")
     server.kubectl("wait", "pdb/owned", "--for=jsonpath={.status.expectedPods}=3")
     server.kubectl("delete", "widget", "owner")
+
+
+def test_a_spec_can_have_any_type(server: Orchestrator) -> None:
+    """One such object broke all watches and selections of its kind."""
+    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    names = {"plural": "odds", "kind": "Odd"}
+    definition = {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "odds.example.org"},
+        "spec": {"group": "example.org", "scope": "Cluster", "names": names, "versions": [version]},
+    }
+    define(server, json.dumps(definition), "odds.example.org")
+    items = [
+        {"apiVersion": "example.org/v1", "kind": "Odd", "metadata": {"name": name}, "spec": spec}
+        for name, spec in (("a", None), ("b", [1]), ("c", {"nodeName": 1}))
+    ]
+    server.kubectl("create", "-f-", given="\n".join(map(json.dumps, items)))
+    assert len(server.kubectl("get", "odds", "-l=!other", "-oname").split()) == len(items)

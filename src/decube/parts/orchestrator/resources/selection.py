@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import ResourceKind
     from decube.store.types import KeyValue
 
+_PODS: Final = records.ROOT.encode()
 _NAMES: Final = ("metadata.name", "metadata.namespace")
 _FIELDS: Final = {
     "pods": (
@@ -116,13 +117,25 @@ class View(msgspec.Struct, frozen=True, gc=False):
         return owner is not None and owner.uid == uid
 
 
+class _Custom(msgspec.Struct):
+    """A custom object can have anything as its spec."""
+
+    metadata: _Meta = _Meta()
+
+
 _DECODER: Final = msgspec.json.Decoder(View)
+_CUSTOM_DECODER: Final = msgspec.json.Decoder(_Custom)
 
 
 def view_of(row: KeyValue) -> View:
     """Read a row. Raises `Corrupt`."""
     try:
-        return _DECODER.decode(row.value)
+        try:
+            return _DECODER.decode(row.value)
+        except msgspec.ValidationError:
+            if row.key.startswith(_PODS):
+                raise
+            return View(_CUSTOM_DECODER.decode(row.value).metadata)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"the stored object {escaped(row.key)} cannot be read: {error}") from error
 
