@@ -1,6 +1,7 @@
 """Uses the API with Python's client for Kubernetes, whose types are strict."""
 
 import json
+import os
 import sys
 import threading
 
@@ -54,6 +55,9 @@ def main() -> None:
     found["applied"] = dict(applied.data)
     found["leads"] = leads()
     json.dump(found, sys.stdout)
+    sys.stdout.flush()
+    # The election cannot be stopped, and its thread can abort an interpreter that is ending.
+    os._exit(0)
 
 
 def leads() -> bool:

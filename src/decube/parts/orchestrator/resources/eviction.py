@@ -87,7 +87,7 @@ def _is_free(pod: Object, budget: Object) -> bool:
     if conditions.readiness(pod) == "True":
         return False
     status = budget.get("status") or {}
-    is_met = status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
+    is_met: bool = status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
     return is_met or budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
 
 
