@@ -113,6 +113,35 @@ fn files_shrink_after_compactions() {
     assert_eq!(get(&engine, "rare-0", 0).unwrap().value(), value(0).as_bytes());
 }
 
+/// The space of deleted keys was freed only after as many bytes had been written again.
+#[test]
+fn files_shrink_soon_after_most_keys_are_deleted() {
+    let disk = Faulty::new(1);
+    let mut options = Options::new(Storage::Disk(location(&disk)));
+    (options.segment_bytes, options.checkpoint_bytes_min) = (4_096, 100_000);
+    let engine = Engine::open(options).unwrap();
+    for key in 0..1_000 {
+        put(&engine, &format!("key-{key:04}"), &value(key));
+    }
+    for key in 10..1_000 {
+        delete(&engine, &format!("key-{key:04}"));
+    }
+    engine.execute(Command::Compact(engine.revision())).unwrap();
+    let mut writes = 0..100;
+    let mut checkpoints = Vec::new();
+    wait_until(|| {
+        // One write after each checkpoint: far too few for another one to be due.
+        let mut names = disk.list(&PathBuf::from(DIR)).unwrap();
+        names.retain(|name| name.ends_with(".checkpoint"));
+        if names != std::mem::replace(&mut checkpoints, names.clone()) && writes.next().is_some() {
+            put(&engine, "other", "1");
+        }
+        files(&disk).1 < 30_000
+    });
+    check(&engine, 10, 10);
+    engine.close();
+}
+
 #[test]
 fn the_engine_log_soon_needs_no_value_files() {
     let disk = Faulty::new(1);

@@ -41,6 +41,7 @@ impl CheckpointWriter {
             files.checkpoint_running = true;
             files.is_last_alone = files.is_of_other_engine && !shared.has_value_files;
             files.is_of_other_engine = false;
+            files.checkpoints_for_space = files.checkpoints_for_space.saturating_sub(1);
             files.epoch
         };
         let throttle = Throttle::On(Arc::clone(&shared.clock));

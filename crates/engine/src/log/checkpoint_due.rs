@@ -15,6 +15,7 @@ const DUMP_PER_LOG: u64 = 4;
 pub(crate) struct CheckpointPolicy {
     bytes_min: u64,
     entries_min: u64,
+    kept: usize,
 }
 
 /// The end of the log.
@@ -31,6 +32,17 @@ impl CheckpointPolicy {
         Self {
             bytes_min: options.checkpoint_bytes_min,
             entries_min: options.checkpoint_entries_min,
+            kept: options.checkpoints_kept,
+        }
+    }
+
+    /// Records the size of a state whose values are in files. If compactions have removed half of
+    /// it, checkpoints follow that free the space: one to count what is used, and the kept ones.
+    pub(crate) fn note_size(&self, files: &mut LogFiles, bytes: u64) {
+        files.largest_bytes = files.largest_bytes.max(bytes);
+        if files.largest_bytes - bytes > self.bytes_min.max(bytes) {
+            files.largest_bytes = bytes;
+            files.checkpoints_for_space = 1 + self.kept;
         }
     }
 
@@ -41,8 +53,12 @@ impl CheckpointPolicy {
     /// the other engine is replaced soon, because it is large or needs value files.
     pub(crate) fn is_due(&self, files: &LogFiles, end: LogEnd, state_bytes: u64) -> bool {
         let dump_bytes = files.dump_bytes.min(state_bytes);
+        let frees_space =
+            files.checkpoints_for_space > 0 && end.sequence > files.checkpoint_at_sequence;
         !files.checkpoint_running
-            && (files.is_of_other_engine || self.has_grown_by(dump_bytes, files, end))
+            && (files.is_of_other_engine
+                || frees_space
+                || self.has_grown_by(dump_bytes, files, end))
     }
 
     /// Whether a final checkpoint would make the next start noticeably faster.

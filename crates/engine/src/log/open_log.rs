@@ -204,6 +204,11 @@ impl Log {
         self.bytes_written
     }
 
+    /// Records the size of a state whose values are in files, which a checkpoint may have to free.
+    pub(crate) fn note_size(&self, bytes: u64) {
+        self.shared.checkpoints.note_size(&mut self.shared.files(), bytes);
+    }
+
     /// Whether a checkpoint is due and none is being written. `state_bytes` is the approximate size
     /// of a new one. After a failed checkpoint, the log must grow by the same amount again.
     #[must_use]

@@ -64,6 +64,10 @@ pub(crate) struct LogFiles {
     pub(crate) is_of_other_engine: bool,
     /// Whether only the last checkpoint is kept, so that value files are not needed any more.
     pub(crate) is_last_alone: bool,
+    /// The largest size of the state since it last shrank to its half, if values are in files.
+    pub(crate) largest_bytes: u64,
+    /// The checkpoints that must follow until none refers to the files of removed values.
+    pub(crate) checkpoints_for_space: usize,
     /// Number of replacements of the state. A checkpoint of an older state is discarded.
     pub(crate) epoch: u64,
     /// Number of earlier histories. A follower reads only one history.

@@ -300,6 +300,9 @@ impl Writer {
     fn checkpoint_if(&self, wanted: fn(&Log, u64) -> bool) -> Option<CheckpointRequest> {
         let log = self.log.as_ref()?;
         let state = self.core.state.read();
+        if state.values.are_in_files() {
+            log.note_size(state.size.bytes as u64);
+        }
         if !wanted(log, state.checkpoint_bytes()) {
             return None;
         }

@@ -128,7 +128,7 @@ impl Mailbox for Collector {
 }
 
 /// Waits for a condition that the engine's threads will fulfil.
-pub(crate) fn wait_until(holds: impl Fn() -> bool) {
+pub(crate) fn wait_until(mut holds: impl FnMut() -> bool) {
     for _ in 0..20_000 {
         if holds() {
             return;
