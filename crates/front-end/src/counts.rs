@@ -1,13 +1,16 @@
 //! The number of keys in a range, which every list with a limit returns.
 //!
 //! A count reads all keys of the range. So a server remembers the last ones, and corrects them by
-//! the changes that the store keeps: a list of a million keys reads them once.
+//! the changes that the store keeps: a list of a million keys reads them once. A range that ends
+//! like a remembered one reads only the keys before that.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use decube_engine::{Record, Revision};
 use parking_lot::Mutex;
+use tokio::sync::{Mutex as Turn, MutexGuard};
 
 use crate::error::Error;
 use crate::keys::{Keys, Span};
@@ -20,8 +23,16 @@ const KEY_BYTES_MAX: usize = 4_096;
 /// More changes than this and the number of keys take longer to read than the keys.
 const CHANGES_MAX: usize = 1_000;
 
-/// A range of keys, from the first up to the second one (exclusive), or to the last key.
-type Interval = (Bytes, Option<Bytes>);
+/// Counts that read keys at the same time.
+const TURNS: usize = 64;
+
+/// A range of keys. Those with the same end are neighbours in their order.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Interval {
+    /// Exclusive; `None` includes the last key.
+    end: Option<Bytes>,
+    from: Bytes,
+}
 
 /// A number of keys at a revision.
 #[derive(Clone, Copy)]
@@ -31,26 +42,46 @@ struct Counted {
 }
 
 /// The counts of one server.
-#[derive(Default)]
-pub(crate) struct Counts(Mutex<Known>);
+pub(crate) struct Counts {
+    known: Mutex<Known>,
+    turns: [Turn<()>; TURNS],
+    hasher: RandomState,
+}
 
 #[derive(Default)]
 struct Known {
-    counts: HashMap<Interval, Counted>,
+    counts: BTreeMap<Interval, Counted>,
     /// All ranges, the oldest first.
     order: VecDeque<Interval>,
 }
 
+impl Default for Counts {
+    fn default() -> Self {
+        let turns = std::array::from_fn(|_| Turn::default());
+        Self { known: Mutex::default(), turns, hasher: RandomState::new() }
+    }
+}
+
 impl Counts {
-    fn find(&self, interval: &Interval) -> Option<Counted> {
-        self.0.lock().counts.get(interval).copied()
+    /// The longest remembered range that is the last part of this one, or all of it.
+    fn last_part(&self, whole: &Interval) -> Option<(Interval, Counted)> {
+        let known = self.known.lock();
+        let (part, counted) = known.counts.range(whole..).next()?;
+        let is_inside = part.end == whole.end && part.end.iter().all(|end| part.from <= *end);
+        is_inside.then(|| (part.clone(), *counted))
+    }
+
+    /// Ranges with the same end are counted one after the other, so that each uses the last result.
+    async fn turn(&self, interval: &Interval) -> Option<MutexGuard<'_, ()>> {
+        let hash = usize::try_from(self.hasher.hash_one(&interval.end)).unwrap_or_default();
+        Some(self.turns.get(hash % TURNS)?.lock().await)
     }
 
     fn remember(&self, interval: Interval, counted: Counted) {
-        if interval.0.len() + interval.1.as_ref().map_or(0, Bytes::len) > KEY_BYTES_MAX {
+        if interval.from.len() + interval.end.as_ref().map_or(0, Bytes::len) > KEY_BYTES_MAX {
             return;
         }
-        let mut known = self.0.lock();
+        let mut known = self.known.lock();
         if known.counts.insert(interval.clone(), counted).is_none() {
             known.order.push_back(interval);
         }
@@ -70,17 +101,20 @@ impl Snapshot {
         end: Option<&[u8]>,
         revision: Revision,
     ) -> Result<usize, Error> {
-        let interval = (Bytes::copy_from_slice(from), end.map(Bytes::copy_from_slice));
-        let corrected = match self.storage.counts.find(&interval) {
-            Some(known) => self.correct(known, Span::Interval(from, end), revision).await?,
-            None => None,
+        let counts = &self.storage.counts;
+        let whole =
+            Interval { end: end.map(Bytes::copy_from_slice), from: Bytes::copy_from_slice(from) };
+        let is_known = counts.last_part(&whole).is_some_and(|(part, _)| part == whole);
+        let _turn = if is_known { None } else { counts.turn(&whole).await };
+        let count = if let Some((part, known)) = counts.last_part(&whole)
+            && let Some(rest) =
+                self.correct(known, Span::Interval(&part.from, end), revision).await?
+        {
+            self.count_keys(from, Some(part.from.as_ref()), revision).await? + rest
+        } else {
+            self.count_keys(from, end, revision).await?
         };
-        let count = match corrected {
-            Some(count) => count,
-            None if revision == self.head.revision => self.count_latest(from, end).await?,
-            None => self.count_versions(from, end, revision).await?,
-        };
-        self.storage.counts.remember(interval, Counted { revision, count });
+        counts.remember(whole, Counted { revision, count });
         Ok(count)
     }
 
@@ -95,7 +129,7 @@ impl Snapshot {
         let mut next = BytesMut::with_capacity(last.key().len() + 1);
         next.put_slice(last.key());
         next.put_u8(0);
-        let interval = (next.freeze(), end.map(Bytes::copy_from_slice));
+        let interval = Interval { end: end.map(Bytes::copy_from_slice), from: next.freeze() };
         self.storage.counts.remember(interval, Counted { revision, count });
     }
 
@@ -125,6 +159,21 @@ impl Snapshot {
         let (more, less) =
             if revision > known.revision { (created, deleted) } else { (deleted, created) };
         Ok((known.count + more).checked_sub(less))
+    }
+
+    async fn count_keys(
+        &self,
+        from: &[u8],
+        end: Option<&[u8]>,
+        revision: Revision,
+    ) -> Result<usize, Error> {
+        if end == Some(from) {
+            Ok(0)
+        } else if revision == self.head.revision {
+            self.count_latest(from, end).await
+        } else {
+            self.count_versions(from, end, revision).await
+        }
     }
 
     async fn count_latest(&self, from: &[u8], end: Option<&[u8]>) -> Result<usize, Error> {
