@@ -33,7 +33,7 @@ pub(crate) async fn run(
             match compact(&storage, wanted).await {
                 Ok(()) => drop(done.send_replace(wanted)),
                 Err(error) => {
-                    tracing::debug!(%error, "a compaction is interrupted");
+                    tracing::warn!(%error, "a compaction is interrupted");
                     sleep(RETRY_DELAY).await;
                 }
             }

@@ -18,6 +18,9 @@ use crate::selection::select;
 use crate::snapshot::{Snapshot, Storage};
 use crate::values::{self, Event, Head};
 
+/// Keys in one read, which has a time limit.
+const FETCHED_MAX: usize = 5_000;
+
 /// One change of one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
@@ -52,13 +55,13 @@ pub(crate) struct Put<'a> {
 }
 
 impl Draft {
-    pub(crate) fn new(snapshot: Snapshot, leases: Arc<Leases>) -> Self {
+    pub(crate) fn new(snapshot: Snapshot, leases: LeaseChanges) -> Self {
         let head = snapshot.head;
         Self {
             snapshot,
             head,
             changes: Vec::new(),
-            leases: LeaseChanges::new(leases),
+            leases,
             size_bytes: 0,
             fetched: HashMap::new(),
             latest: BTreeMap::new(),
@@ -73,9 +76,10 @@ impl Draft {
         leases: &Arc<Leases>,
         needed: Vec<Bytes>,
     ) -> Result<Self, Error> {
+        let leases = LeaseChanges::new(Arc::clone(leases));
         let stored = needed.iter().map(|key| storage.keys.latest(key)).collect();
         let (snapshot, values) = storage.snapshot_with(stored).await?;
-        let mut draft = Self::new(snapshot, Arc::clone(leases));
+        let mut draft = Self::new(snapshot, leases);
         for (key, value) in needed.into_iter().zip(values) {
             draft.fetched.insert(key, value.as_ref().map(values::to_record).transpose()?);
         }
@@ -83,9 +87,9 @@ impl Draft {
     }
 
     async fn fetch(&mut self, keys: Vec<Bytes>) -> Result<(), Error> {
-        if !keys.is_empty() {
-            let found = self.snapshot.latest(keys.clone()).await?;
-            self.fetched.extend(keys.into_iter().zip(found));
+        for part in keys.chunks(FETCHED_MAX) {
+            let found = self.snapshot.latest(part.to_vec()).await?;
+            self.fetched.extend(part.iter().cloned().zip(found));
         }
         Ok(())
     }

@@ -13,6 +13,9 @@ use crate::values::Head;
 /// Size of the changes that are kept in memory.
 const BYTES_MAX: usize = 64 << 20;
 
+/// A watcher's batch ends with the revision that reaches this size.
+pub(crate) const BATCH_BYTES: usize = 4 << 20;
+
 /// What watchers may know.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Published {
@@ -62,13 +65,14 @@ impl Feed {
         self.published.send_replace(Published { revision, compact_revision });
     }
 
-    /// The wanted changes from a revision on; `None` if they begin before the kept ones.
+    /// A batch of the wanted changes from a revision on, and the revision up to which it is
+    /// complete; `None` if they begin before the kept ones.
     pub(crate) fn changes_from(
         &self,
         next: Revision,
         through: Revision,
         is_wanted: impl Fn(&Change) -> bool,
-    ) -> Option<Vec<Change>> {
+    ) -> Option<(Vec<Change>, Revision)> {
         let recent = self.recent.lock();
         if next < recent.first {
             return None;
@@ -76,11 +80,19 @@ impl Feed {
         let start = recent.changes.partition_point(|change| change.record.mod_revision() < next);
         let later = recent.changes.range(start..);
         let published = later.take_while(|change| change.record.mod_revision() <= through);
-        Some(published.filter(|change| is_wanted(change)).cloned().collect())
+        let (mut batch, mut size, mut last) = (Vec::new(), 0, next);
+        for change in published.filter(|change| is_wanted(change)) {
+            if size >= BATCH_BYTES && change.record.mod_revision() > last {
+                return Some((batch, last));
+            }
+            (size, last) = (size + bytes(change), change.record.mod_revision());
+            batch.push(change.clone());
+        }
+        Some((batch, through))
     }
 }
 
-fn bytes(change: &Change) -> usize {
+pub(crate) fn bytes(change: &Change) -> usize {
     change.record.size_bytes()
         + change.previous.as_ref().map_or(0, decube_engine::Record::size_bytes)
 }

@@ -11,6 +11,9 @@ use decube_engine::LeaseId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// Shorter waits of the writer count towards the time of leases.
+const WAIT_MIN: Duration = Duration::from_millis(250);
+
 #[derive(Clone, Copy, Debug)]
 struct Lease {
     ttl_s: i64,
@@ -34,10 +37,19 @@ impl Leases {
         Self(Mutex::new(leases.collect()))
     }
 
-    fn remaining(&self, id: LeaseId) -> Duration {
-        let now = Instant::now();
-        let leases = self.0.lock();
-        leases.get(&id).map_or(Duration::ZERO, |lease| lease.expires_at.duration_since(now))
+    /// Extends the leases by the time since `begun`, in which the writer could not renew them, if
+    /// that is longer than usual.
+    pub(crate) fn exclude_wait(&self, begun: Instant) {
+        let waited = begun.elapsed();
+        if waited < WAIT_MIN {
+            return;
+        }
+        for lease in self.0.lock().values_mut() {
+            let full = Lease::granted(lease.ttl_s).expires_at;
+            if lease.expires_at > begun {
+                lease.expires_at = full.min(lease.expires_at + waited);
+            }
+        }
     }
 
     /// The leases that have expired.
@@ -51,6 +63,8 @@ impl Leases {
 /// The changes of a group.
 pub(crate) struct LeaseChanges {
     before: Arc<Leases>,
+    /// The time for all requests of the group, however long it waits for the engine.
+    begun: Instant,
     /// TTLs of granted leases; `None`: ended.
     pub(crate) ttls: BTreeMap<LeaseId, Option<i64>>,
     renewed: Vec<LeaseId>,
@@ -58,7 +72,12 @@ pub(crate) struct LeaseChanges {
 
 impl LeaseChanges {
     pub(crate) fn new(before: Arc<Leases>) -> Self {
-        Self { before, ttls: BTreeMap::new(), renewed: Vec::new() }
+        Self { before, begun: Instant::now(), ttls: BTreeMap::new(), renewed: Vec::new() }
+    }
+
+    fn remaining(&self, id: LeaseId) -> Duration {
+        let leases = self.before.0.lock();
+        leases.get(&id).map_or(Duration::ZERO, |lease| lease.expires_at.duration_since(self.begun))
     }
 
     /// The granted time of a live lease.
@@ -85,7 +104,7 @@ impl LeaseChanges {
         if self.ttls.contains_key(&id) {
             return granted_ttl_s;
         }
-        i64::try_from(self.before.remaining(id).as_secs()).unwrap_or(granted_ttl_s)
+        i64::try_from(self.remaining(id).as_secs()).unwrap_or(granted_ttl_s)
     }
 
     /// Whether a lease of an earlier group has expired and was not renewed since.
@@ -93,14 +112,14 @@ impl LeaseChanges {
         self.ttl_s(id).is_some()
             && !self.ttls.contains_key(&id)
             && !self.renewed.contains(&id)
-            && self.before.remaining(id).is_zero()
+            && self.remaining(id).is_zero()
     }
 
     /// Renews a lease, unless it has expired. Returns its time.
     pub(crate) fn renew(&mut self, id: LeaseId) -> Option<i64> {
         let ttl_s = self.ttl_s(id)?;
         let is_granted = self.ttls.contains_key(&id);
-        if !is_granted && self.before.remaining(id).is_zero() {
+        if !is_granted && self.remaining(id).is_zero() {
             return None;
         }
         self.renewed.push(id);

@@ -5,8 +5,8 @@
 //! their clients' requests can be forwarded. No server has data of its own.
 //!
 //! `keys` and `values` are the layout. `snapshot` reads it, `draft` changes it, `commands` and `txn`
-//! evaluate requests on a draft. `reads` groups the reads of clients. `seat` chooses the writer, `writer` writes, and `feed` and
-//! `watchers` pass on what it wrote.
+//! evaluate requests on a draft. `reads` groups the reads of clients. `seat` chooses the writer,
+//! `writer` writes, and `feed`, `history` and `watchers` pass on what it wrote.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ mod counts;
 mod draft;
 mod error;
 mod feed;
+mod history;
 mod keys;
 mod leases;
 mod reads;
@@ -49,10 +50,12 @@ pub use watchers::Watchers;
 use self::commands::{Reply, Request};
 use self::draft::Draft;
 use self::keys::Keys;
-use self::leases::Leases;
+use self::leases::LeaseChanges;
 use self::reads::Reads;
+use self::seat::Candidate;
 use self::snapshot::Storage;
 use self::txn::Stop;
+use self::values::Seat;
 use self::writer::{Queued, Term, Writer, stopped};
 
 /// Requests that wait for the writer; more are refused.
@@ -91,8 +94,8 @@ impl Default for Options {
 enum Holder {
     /// Not known yet.
     Unknown,
-    /// The server at this address, in this term.
-    Other(Arc<str>, u64),
+    /// The server with this seat.
+    Other(Seat),
     /// This server.
     Own(Arc<Term>),
 }
@@ -157,23 +160,22 @@ impl FrontEnd {
     }
 
     async fn run(&self, address: &str, mut stop: watch::Receiver<bool>) {
+        let mut candidate = Candidate {
+            storage: self.storage.clone(),
+            server_id: self.server_id,
+            address: address.to_owned(),
+            time: self.options.seat_time,
+            is_new: true,
+        };
         while !*stop.borrow() {
-            let look = |seat: &values::Seat| {
-                let other = Holder::Other(seat.address.as_str().into(), seat.term);
-                self.changed.send_if_modified(|holder| {
-                    let is_known = matches!(holder, Holder::Other(_, term) if *term == seat.term);
-                    *holder = other;
-                    !is_known
-                });
-            };
             let head = tokio::select! {
-                head = seat::take(&self.storage, address, self.options.seat_time, look) => head,
+                head = candidate.take(|seat| self.note_other(seat, address)) => head,
                 () = stopped(&mut stop) => return,
             };
             match Writer::begin(self.storage.clone(), &head).await {
                 Ok(writer) => {
                     tracing::info!(term = head.term, "this server orders the writes");
-                    self.write(writer, head.term, address, stop.clone()).await;
+                    self.write(writer, head.term, &candidate, stop.clone()).await;
                     tracing::info!(
                         term = head.term,
                         "this server does not order the writes any more"
@@ -187,25 +189,53 @@ impl FrontEnd {
         }
     }
 
+    /// Records that another server writes. `address` is that of this one.
+    fn note_other(&self, seat: &Seat, address: &str) {
+        self.changed.send_if_modified(|holder| {
+            let is_known = matches!(holder, Holder::Other(known) if known.term == seat.term);
+            if !is_known && seat.address == address && seat.server_id != self.server_id {
+                tracing::error!(address, "another server has this address: give each its own");
+            }
+            *holder = Holder::Other(seat.clone());
+            !is_known
+        });
+    }
+
     /// Serves one term.
-    async fn write(&self, writer: Writer, term: u64, address: &str, stop: watch::Receiver<bool>) {
+    async fn write(
+        &self,
+        writer: Writer,
+        term: u64,
+        candidate: &Candidate,
+        stop: watch::Receiver<bool>,
+    ) {
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
         let (done, compacted) = watch::channel(Revision(-1));
         let feed = Arc::clone(writer.feed());
         let compactor = compactor::run(self.storage.clone(), feed.published(), done);
         let compactor = tokio::spawn(compactor);
         self.changed.send_replace(Holder::Own(Arc::new(Term { term, queue, feed, compacted })));
-        writer.run(queued, address, self.options.seat_time, stop).await;
+        writer.run(queued, candidate, stop).await;
         self.changed.send_replace(Holder::Unknown);
         compactor.abort();
     }
 
     /// The address of the server that writes, if it is another one; an error if there is none.
-    pub fn other_writer(&self) -> Result<Option<Arc<str>>, Error> {
+    pub fn other_writer(&self) -> Result<Option<String>, Error> {
         match &*self.holder.borrow() {
             Holder::Own(_) => Ok(None),
-            Holder::Other(address, _) if !address.is_empty() => Ok(Some(Arc::clone(address))),
+            Holder::Other(seat) if !seat.address.is_empty() => Ok(Some(seat.address.clone())),
             Holder::Other(..) | Holder::Unknown => Err(Error::NotLeader),
+        }
+    }
+
+    /// The id of the server that writes; 0 if there is none.
+    #[must_use]
+    pub fn writer_id(&self) -> u64 {
+        match &*self.holder.borrow() {
+            Holder::Own(_) => self.server_id,
+            Holder::Other(seat) if !seat.address.is_empty() => seat.server_id,
+            Holder::Other(_) | Holder::Unknown => 0,
         }
     }
 
@@ -238,7 +268,7 @@ impl FrontEnd {
     pub fn term(&self) -> u64 {
         match &*self.holder.borrow() {
             Holder::Own(own) => own.term,
-            Holder::Other(_, term) => *term,
+            Holder::Other(seat) => seat.term,
             Holder::Unknown => 0,
         }
     }
@@ -268,7 +298,7 @@ impl FrontEnd {
     /// Runs a transaction that [`TxnRequest::is_read_only`].
     pub async fn read_txn(&self, txn: &TxnRequest) -> Result<TxnResult, Error> {
         check::txn(txn, self.options.txn_operations_max)?;
-        let no_leases = Arc::new(Leases::default());
+        let no_leases = LeaseChanges::new(Arc::default());
         let (snapshot, _) = self.reads.snapshot_with(Vec::new()).await?;
         let mut draft = Draft::new(snapshot, no_leases);
         match draft.txn(txn).await {

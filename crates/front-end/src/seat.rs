@@ -5,11 +5,12 @@
 //! in one batch with the head. Every batch of a writer depends on the head, so a former writer that
 //! was paused or cut off cannot write any more, whatever its clock says.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use decube_engine::{LeaseId, Revision};
 use decube_key_value::{Error as EngineError, Write};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Error;
 use crate::snapshot::{Pages, Snapshot, Storage};
@@ -18,13 +19,28 @@ use crate::values::{self, Head, Seat, to_ttl};
 /// How often the others read the seat within its time.
 const LOOKS: u32 = 8;
 
+/// How often the writer shows that it lives within that time.
+const BEATS: u32 = 4;
+
 const PAGE_OF_LEASES: u32 = 1_000;
 
 /// A seat that was seen, and since when it has not changed.
 #[derive(Debug)]
-pub(crate) struct Watched {
-    pub(crate) seat: Seat,
+struct Watched {
+    seat: Seat,
     since: Instant,
+}
+
+/// A server that competes for the seat.
+pub(crate) struct Candidate {
+    pub(crate) storage: Storage,
+    pub(crate) server_id: u64,
+    /// Where the other servers reach it.
+    pub(crate) address: String,
+    /// The time of the seat.
+    pub(crate) time: Duration,
+    /// Whether it has never had the seat.
+    pub(crate) is_new: bool,
 }
 
 /// Creates the store if the cluster has none with this prefix.
@@ -63,75 +79,82 @@ impl Storage {
     }
 }
 
-/// Waits until the seat is free and takes it, for the server with this address. `look` is called
-/// with the holder's address whenever it changes.
-pub(crate) async fn take(
-    storage: &Storage,
-    address: &str,
-    time: Duration,
-    look: impl Fn(&Seat),
-) -> Head {
-    let mut watched: Option<Watched> = None;
-    loop {
-        match try_take(storage, address, time, &mut watched).await {
-            Ok(Some(head)) => return head,
-            Ok(None) => {
-                if let Some(watched) = &watched {
-                    look(&watched.seat);
+impl Candidate {
+    /// Waits until the seat is free and takes it. `look` is called with the seat of another server.
+    pub(crate) async fn take(&mut self, look: impl Fn(&Seat)) -> Head {
+        let mut watched: Option<Watched> = None;
+        loop {
+            match self.try_take(&mut watched).await {
+                Ok(Some(head)) => {
+                    self.is_new = false;
+                    return head;
+                }
+                Ok(None) => watched.iter().for_each(|watched| look(&watched.seat)),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read who writes to the storage cluster");
                 }
             }
-            Err(error) => tracing::warn!(%error, "cannot read who writes to the storage cluster"),
+            sleep(self.time / LOOKS).await;
         }
-        sleep(time / LOOKS).await;
     }
-}
 
-async fn try_take(
-    storage: &Storage,
-    address: &str,
-    time: Duration,
-    watched: &mut Option<Watched>,
-) -> Result<Option<Head>, Error> {
-    let (snapshot, seat) = storage.seat().await?;
-    // The address is ours now, so its former holder has ended.
-    let is_free = seat.address.is_empty() || seat.address == address;
-    match watched {
-        Some(watched) if watched.seat == seat => {
-            if !is_free && watched.since.elapsed() < time {
-                return Ok(None);
+    async fn try_take(&self, watched: &mut Option<Watched>) -> Result<Option<Head>, Error> {
+        let Storage { engine, keys, .. } = &self.storage;
+        let (snapshot, seat) = self.storage.seat().await?;
+        // A server that restarts finds its own address. Only once, or two servers with the same
+        // address would take the seat from each other forever.
+        let is_own =
+            seat.server_id == self.server_id || (self.is_new && seat.address == self.address);
+        let is_free = is_own || seat.address.is_empty();
+        let same = watched.take().filter(|watched| watched.seat == seat);
+        let since = watched.insert(same.unwrap_or(Watched { seat, since: Instant::now() })).since;
+        if !is_free && since.elapsed() < self.time {
+            return Ok(None);
+        }
+        let Head { term, batch, .. } = snapshot.head;
+        let head = Head { term: term + 1, batch: batch + 1, ..snapshot.head };
+        let (server_id, address) = (self.server_id, self.address.clone());
+        let seat = Seat { term: head.term, beat: 0, server_id, address };
+        let writes = vec![
+            Write { key: keys.head(), value: Some(head.encode()) },
+            Write { key: keys.seat(), value: Some(seat.encode()) },
+        ];
+        match engine.commit(snapshot.at, writes).await {
+            Ok(_) => Ok(Some(head)),
+            Err(EngineError::Conflict) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Keeps the seat of a term until it is lost, or gives it up when `done` returns.
+    pub(crate) async fn hold(&self, term: u64, done: impl Future<Output = ()>) {
+        let (mut done, mut last_beat) = (pin!(done), Instant::now());
+        while timeout(self.time / BEATS, &mut done).await.is_err() {
+            let begun = Instant::now();
+            match self.beat(term, &self.address).await {
+                Ok(()) => last_beat = begun,
+                // Another server has the seat by now, and events for the watchers.
+                Err(_) if last_beat.elapsed() > self.time => return,
+                Err(Error::NotLeader) => return,
+                Err(error) => tracing::warn!(%error, "cannot renew the right to write"),
             }
         }
-        _ => {
-            *watched = Some(Watched { seat, since: Instant::now() });
-            if !is_free {
-                return Ok(None);
-            }
+        if let Err(error) = self.beat(term, "").await {
+            tracing::debug!(%error, "the seat is not given up");
         }
     }
-    let Head { term, batch, .. } = snapshot.head;
-    let head = Head { term: term + 1, batch: batch + 1, ..snapshot.head };
-    let seat = Seat { term: head.term, beat: 0, address: address.to_owned() };
-    let writes = vec![
-        Write { key: storage.keys.head(), value: Some(head.encode()) },
-        Write { key: storage.keys.seat(), value: Some(seat.encode()) },
-    ];
-    match storage.engine.commit(snapshot.at, writes).await {
-        Ok(_) => Ok(Some(head)),
-        Err(EngineError::Conflict) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
-}
 
-/// Shows that the writer of a term lives. Without an address it gives up the seat.
-pub(crate) async fn beat(storage: &Storage, term: u64, address: &str) -> Result<(), Error> {
-    let (snapshot, seat) = storage.seat().await?;
-    if snapshot.head.term != term {
-        return Err(Error::NotLeader);
+    /// Shows that the writer of a term lives. Without an address it gives up the seat.
+    async fn beat(&self, term: u64, address: &str) -> Result<(), Error> {
+        let (snapshot, seat) = self.storage.seat().await?;
+        if snapshot.head.term != term {
+            return Err(Error::NotLeader);
+        }
+        let seat = Seat { beat: seat.beat + 1, address: address.to_owned(), ..seat };
+        let write = Write { key: self.storage.keys.seat(), value: Some(seat.encode()) };
+        self.storage.engine.commit(snapshot.at, vec![write]).await?;
+        Ok(())
     }
-    let seat = Seat { term, beat: seat.beat + 1, address: address.to_owned() };
-    let write = Write { key: storage.keys.seat(), value: Some(seat.encode()) };
-    storage.engine.commit(snapshot.at, vec![write]).await?;
-    Ok(())
 }
 
 /// All leases with their times.

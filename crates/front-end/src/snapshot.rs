@@ -186,8 +186,11 @@ impl Snapshot {
     ) -> Result<(Vec<Record>, bool), Error> {
         let mut pages = Pages::new(self, self.storage.keys.versions_between(from, end));
         let (mut records, mut last_key) = (Vec::new(), Bytes::new());
+        // Most keys have few versions. Pages grow for the others.
+        let mut limit = u32::try_from(needed).unwrap_or(PAGE).min(PAGE);
         while records.len() < needed {
-            let Some(page) = pages.next(PAGE, false).await? else { return Ok((records, true)) };
+            limit = (2 * limit).min(PAGE);
+            let Some(page) = pages.next(limit, false).await? else { return Ok((records, true)) };
             for (stored, value) in page {
                 // The newest version is first.
                 if let Some((key, written, is_tombstone)) = Keys::parts_of_version(&stored)

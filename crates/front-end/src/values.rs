@@ -70,16 +70,18 @@ pub(crate) struct Seat {
     pub(crate) term: u64,
     /// Raised by the server while it lives.
     pub(crate) beat: u64,
+    pub(crate) server_id: u64,
     /// Where other servers reach it; empty if it gave up the seat.
     pub(crate) address: String,
 }
 
 impl Seat {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = BytesMut::with_capacity(17 + self.address.len());
+        let mut bytes = BytesMut::with_capacity(25 + self.address.len());
         bytes.put_u8(FORMAT);
         bytes.put_u64(self.term);
         bytes.put_u64(self.beat);
+        bytes.put_u64(self.server_id);
         bytes.put_slice(self.address.as_bytes());
         bytes.freeze()
     }
@@ -88,8 +90,9 @@ impl Seat {
         let mut rest = open(bytes)?;
         let term = rest.try_get_u64().map_err(|_short| damaged())?;
         let beat = rest.try_get_u64().map_err(|_short| damaged())?;
+        let server_id = rest.try_get_u64().map_err(|_short| damaged())?;
         let address = String::from_utf8(rest.to_vec()).map_err(|_not_text| damaged())?;
-        Ok(Self { term, beat, address })
+        Ok(Self { term, beat, server_id, address })
     }
 }
 
@@ -208,7 +211,7 @@ mod tests {
             no_space: Some(0),
         };
         assert_eq!(Head::decode(&head.encode()).expect("valid"), head);
-        let seat = Seat { term: 3, beat: 9, address: "host:2379".to_owned() };
+        let seat = Seat { term: 3, beat: 9, server_id: 5, address: "host:2379".to_owned() };
         assert_eq!(Seat::decode(&seat.encode()).expect("valid"), seat);
         for replaced in [None, Some((Revision(3), 1))] {
             let is_delete = replaced.is_some();

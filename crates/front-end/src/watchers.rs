@@ -4,26 +4,23 @@
 //! not go back far enough, from the engine, in limited batches. So nothing is queued for a client
 //! that does not read.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::mem;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use decube_engine::{
-    Error as Refusal, Event as WatchEvent, KeyRange, Record, Revision, WatchId, WatchItem,
-    WatchRefused, WatchRequest,
+    Error as Refusal, Event as WatchEvent, KeyRange, Revision, WatchId, WatchItem, WatchRefused,
+    WatchRequest,
 };
 use tokio::sync::watch;
 
 use crate::draft::Change;
 use crate::error::Error;
 use crate::feed::{Feed, Published};
-use crate::keys::{Order, Span};
-use crate::snapshot::{Snapshot, Storage};
-use crate::values::{self, Event};
-
-/// Changes that are read from the engine at once.
-const HISTORY_EVENTS: u32 = 1_000;
+use crate::keys::Span;
+use crate::snapshot::Storage;
+use crate::values::Event;
 
 /// Maximum number of watchers of one client.
 const WATCHERS_MAX: usize = 100_000;
@@ -112,6 +109,7 @@ impl Watchers {
         }
         let next = Some(first).filter(|_| !is_compacted);
         self.by_id.insert(id, Watcher { request, next, compact_revision });
+        self.published.mark_changed();
         Ok((id, revision))
     }
 
@@ -133,25 +131,27 @@ impl Watchers {
     pub fn request_progress(&mut self, id: Option<WatchId>) {
         if !self.progress_wanted.contains(&id) {
             self.progress_wanted.push(id);
+            self.published.mark_changed();
         }
     }
 
-    /// Waits for items. Dropping the future loses none. The last item is [`WatchItem::Closed`], when
-    /// this server does not write any more.
-    pub async fn next(&mut self) -> Vec<WatchItem> {
-        loop {
-            let published = *self.published.borrow_and_update();
-            if let Err(error) = self.collect(published).await {
-                tracing::debug!(%error, "cannot read history for a watcher");
-                return vec![WatchItem::Closed];
-            }
-            if !self.ready.is_empty() {
-                return mem::take(&mut self.ready);
-            }
-            if self.published.changed().await.is_err() {
-                return vec![WatchItem::Closed];
-            }
+    /// Waits until there may be items to [`Watchers::take`]. The future may be dropped.
+    pub async fn wait(&mut self) {
+        // It fails after the end of the term, which `take` reports.
+        drop(self.published.changed().await);
+    }
+
+    /// Returns the next items, which may be none. The last one is [`WatchItem::Closed`], when this
+    /// server does not write any more. It reads history, which begins again if the future is dropped.
+    pub async fn take(&mut self) -> Vec<WatchItem> {
+        let has_ended = self.published.has_changed().is_err();
+        let published = *self.published.borrow_and_update();
+        if let Err(error) = self.collect(published).await {
+            tracing::debug!(%error, "cannot read history for a watcher");
+            return vec![WatchItem::Closed];
         }
+        self.ready.extend(has_ended.then_some(WatchItem::Closed));
+        mem::take(&mut self.ready)
     }
 
     /// Moves all watchers forward by one batch.
@@ -170,7 +170,7 @@ impl Watchers {
             let recent = feed.changes_from(next, revision, wanted);
             drop(feed);
             let read = match recent {
-                Some(changes) => Ok((changes, revision)),
+                Some(batch) => Ok(batch),
                 None => read_history(&self.storage, watcher, next).await,
             };
             let (changes, through) = match read {
@@ -196,12 +196,10 @@ impl Watchers {
             }
             self.set_next(id, Some(Revision(through.0 + 1)));
         }
-        if !is_behind {
-            self.answer_progress(published.revision);
-        }
-        if is_behind && self.ready.is_empty() {
-            // More history remains.
+        if is_behind {
             self.published.mark_changed();
+        } else {
+            self.answer_progress(published.revision);
         }
         Ok(())
     }
@@ -226,63 +224,11 @@ impl Watchers {
     }
 }
 
-/// Reads the next changes for a watcher, and the revision up to which they are complete.
 async fn read_history(
     storage: &Storage,
     watcher: &Watcher,
     next: Revision,
 ) -> Result<(Vec<Change>, Revision), Error> {
-    let snapshot = storage.snapshot().await?;
-    snapshot.check(next)?;
-    let events = snapshot.events_from(next, HISTORY_EVENTS).await?;
-    let through = match events.last() {
-        Some(((last, _), _)) if events.len() >= HISTORY_EVENTS as usize => *last,
-        _ => snapshot.head.revision,
-    };
-    let wanted: Vec<_> = events
-        .into_iter()
-        .filter(|(_, event)| watcher.wants(&event.key, event.is_delete))
-        .collect();
-    let versions = read_versions(&snapshot, &wanted, watcher.request.prev_kv).await?;
-    let changes = wanted.into_iter().filter_map(|(order, event)| {
-        let version = |order| versions.get(&(event.key.clone(), order)).cloned();
-        let record = if event.is_delete {
-            Record::tombstone(&event.key, order.0, order.1)
-        } else {
-            version(order)?
-        };
-        Some(Change {
-            record,
-            previous: event.previous.and_then(version),
-            replaced: event.replaced,
-        })
-    });
-    Ok((changes.collect(), through))
-}
-
-async fn read_versions(
-    snapshot: &Snapshot,
-    events: &[(Order, Event)],
-    with_previous: bool,
-) -> Result<HashMap<(Bytes, Order), Record>, Error> {
-    let Storage { engine, keys, .. } = &snapshot.storage;
-    let mut wanted: Vec<_> = events
-        .iter()
-        .flat_map(|(order, event)| {
-            let written = (!event.is_delete).then_some(*order);
-            let previous = event.previous.filter(|_| with_previous);
-            written.into_iter().chain(previous).map(|order| (event.key.clone(), order))
-        })
-        .collect();
-    wanted.sort_unstable();
-    wanted.dedup();
-    let stored = wanted.iter().map(|(key, order)| keys.version(key, *order, false)).collect();
-    let values = engine.get(stored, snapshot.at).await?;
-    let mut versions = HashMap::new();
-    for (version, value) in wanted.into_iter().zip(values) {
-        if let Some(value) = value {
-            versions.insert(version, values::to_record(&value)?);
-        }
-    }
-    Ok(versions)
+    let is_wanted = |event: &Event| watcher.wants(&event.key, event.is_delete);
+    storage.snapshot().await?.changes_from(next, is_wanted, watcher.request.prev_kv).await
 }

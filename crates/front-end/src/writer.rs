@@ -5,6 +5,7 @@
 //! lost. Before each batch the writer reads the head: with another term it ends.
 
 use std::collections::VecDeque;
+use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::draft::Draft;
 use crate::error::Error;
 use crate::feed::Feed;
 use crate::leases::Leases;
-use crate::seat;
+use crate::seat::{self, Candidate};
 use crate::snapshot::Storage;
 use crate::txn::Stop;
 use crate::values::Head;
@@ -33,8 +34,8 @@ const GROUP_BYTES_MAX: usize = 2 << 20;
 /// How often expired leases are ended.
 const LEASE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often the writer shows that it lives, within the time of its seat.
-const BEATS: u32 = 4;
+/// Attempts to write a group whose batch the engine undoes or finds in conflict.
+const ATTEMPTS_MAX: u32 = 5;
 
 /// Attempts to learn whether a batch was written.
 const QUESTIONS: u32 = 20;
@@ -72,6 +73,8 @@ pub(crate) struct Writer {
     feed: Arc<Feed>,
     leases: Arc<Leases>,
     waiting: VecDeque<Queued>,
+    /// The batches in a row that had to be evaluated again.
+    conflicts: u32,
 }
 
 /// The writer ends: another term began, or has to.
@@ -87,6 +90,7 @@ impl Writer {
             feed: Arc::new(Feed::new(head)),
             leases: Arc::new(leases),
             waiting: VecDeque::new(),
+            conflicts: 0,
         })
     }
 
@@ -95,54 +99,55 @@ impl Writer {
     }
 
     /// Serves the queue until another server writes, or until `stop`. Then it gives up the seat.
+    ///
+    /// The seat is renewed during slow batches too. Neither work is cancelled: the outcome of its
+    /// batch would be unknown.
     pub(crate) async fn run(
+        self,
+        queue: mpsc::Receiver<Queued>,
+        candidate: &Candidate,
+        stop: watch::Receiver<bool>,
+    ) {
+        let term = self.term;
+        let (ending, ended) = watch::channel(false);
+        let serving = async {
+            self.serve(queue, stop, ended.clone()).await;
+            ending.send_replace(true);
+        };
+        let holding = async {
+            candidate.hold(term, stopped(&mut ended.clone())).await;
+            ending.send_replace(true);
+        };
+        tokio::join!(serving, holding);
+    }
+
+    async fn serve(
         mut self,
         mut queue: mpsc::Receiver<Queued>,
-        address: &str,
-        seat_time: Duration,
         mut stop: watch::Receiver<bool>,
+        mut lost: watch::Receiver<bool>,
     ) {
         let mut lease_timer = interval(LEASE_INTERVAL);
-        let mut beat_timer = interval(seat_time / BEATS);
         lease_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        beat_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut received = Vec::new();
-        let mut last_beat = Instant::now();
         loop {
             tokio::select! {
                 biased;
-                _ = beat_timer.tick() => {
-                    let begun = Instant::now();
-                    match seat::beat(&self.storage, self.term, address).await {
-                        Ok(()) => last_beat = begun,
-                        // Another server has the seat by now, and events for the watchers.
-                        Err(_) if last_beat.elapsed() > seat_time => return,
-                        Err(Error::NotLeader) => return,
-                        Err(error) => tracing::warn!(%error, "cannot renew the right to write"),
-                    }
-                }
+                () = stopped(&mut stop) => return,
+                () = stopped(&mut lost) => return,
                 _ = lease_timer.tick() => {
                     let expired = self.leases.expired().into_iter().map(Request::Expire);
                     self.waiting.extend(expired.map(|request| Queued { request, answer: None }));
                 }
-                count = queue.recv_many(&mut received, GROUP_MAX) => {
-                    if count == 0 {
-                        return;
-                    }
-                    self.waiting.extend(received.drain(..));
-                }
-                () = stopped(&mut stop) => {
-                    if let Err(error) = seat::beat(&self.storage, self.term, "").await {
-                        tracing::debug!(%error, "another server has to wait for the seat");
-                    }
-                    return;
-                }
+                Some(queued) = queue.recv() => self.waiting.push_back(queued),
             }
+            self.waiting.extend(iter::from_fn(|| queue.try_recv().ok()).take(GROUP_MAX));
             while !self.waiting.is_empty() {
+                let begun = Instant::now();
                 if let Err(Ended) = self.write_group().await {
                     self.refuse_all(&Error::NotLeader);
                     return;
                 }
+                self.leases.exclude_wait(begun);
             }
         }
     }
@@ -185,14 +190,17 @@ impl Writer {
                 }
             }
         }
-        match self.commit(&mut draft).await {
+        let committed = self.commit(&mut draft).await;
+        let is_conflict = matches!(committed, Err(Error::NotLeader));
+        self.conflicts = if is_conflict { (self.conflicts + 1) % ATTEMPTS_MAX } else { 0 };
+        match committed {
             Ok(()) => {
                 for (queued, result) in evaluated {
                     queued.answer(result.map_err(Error::Refused));
                 }
             }
             // The next snapshot shows the other writer, or allows another attempt.
-            Err(Error::NotLeader) => {
+            Err(Error::NotLeader) if self.conflicts > 0 => {
                 for (queued, _) in evaluated.into_iter().rev() {
                     self.waiting.push_front(queued);
                 }

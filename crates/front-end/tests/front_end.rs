@@ -10,11 +10,11 @@ use decube_engine::{
     RangeRequest, Revision, SortTarget, WatchItem, WatchRequest,
 };
 use decube_front_end::key_value::{self, KeyValue, Memory, Pending, Scan, Timestamp, Write};
-use decube_front_end::{Error, FrontEnd, Options};
+use decube_front_end::{Error, FrontEnd, Options, Watchers};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const SEAT_TIME: Duration = Duration::from_millis(400);
 const WAIT: Duration = Duration::from_secs(20);
@@ -33,6 +33,10 @@ struct Link {
     /// Held while the server is paused.
     open: tokio::sync::Mutex<()>,
     lost_commits: Mutex<u32>,
+    /// The keys that were read without their values.
+    counted: Mutex<usize>,
+    /// The time of each batch with several keys, so not of those that renew the seat.
+    batch_time: Mutex<Duration>,
 }
 
 impl Link {
@@ -59,13 +63,20 @@ impl KeyValue for Link {
     fn scan(&self, scan: Scan, at: Timestamp) -> Pending<'_, Vec<(Bytes, Bytes)>> {
         Box::pin(async move {
             self.pass().await;
-            self.engine.scan(scan, at).await
+            let keys_only = scan.keys_only;
+            let page = self.engine.scan(scan, at).await?;
+            *self.counted.lock() += if keys_only { page.len() } else { 0 };
+            Ok(page)
         })
     }
 
     fn commit(&self, prepared: Timestamp, writes: Vec<Write>) -> Pending<'_, Timestamp> {
         Box::pin(async move {
             self.pass().await;
+            let time = *self.batch_time.lock();
+            if writes.len() > 1 && !time.is_zero() {
+                sleep(time).await;
+            }
             let committed = self.engine.commit(prepared, writes).await?;
             let mut lost = self.lost_commits.lock();
             if *lost > 0 {
@@ -83,6 +94,8 @@ impl Server {
             engine: Arc::clone(engine),
             open: tokio::sync::Mutex::default(),
             lost_commits: Mutex::default(),
+            counted: Mutex::default(),
+            batch_time: Mutex::default(),
         });
         let options = Options { seat_time: SEAT_TIME, ..Options::default() };
         let shared = Arc::<Link>::clone(&link);
@@ -134,6 +147,16 @@ impl Server {
     }
 }
 
+async fn next(watchers: &mut Watchers) -> Vec<WatchItem> {
+    loop {
+        timeout(WAIT, watchers.wait()).await.unwrap();
+        let items = watchers.take().await;
+        if !items.is_empty() {
+            return items;
+        }
+    }
+}
+
 #[tokio::test]
 async fn old_revisions_are_read_until_they_are_compacted() {
     let engine = Arc::<Memory>::default();
@@ -160,6 +183,27 @@ async fn old_revisions_are_read_until_they_are_compacted() {
     };
     assert_eq!((count(b'v').await, count(b'e').await), (2, 1));
     server.end().await;
+}
+
+/// Lists from different keys each counted all keys up to their common end.
+#[tokio::test]
+async fn ranges_with_the_same_end_are_counted_once() {
+    let server = Server::start(&Arc::default(), "one").await;
+    server.lead().await;
+    let count = async |from: &'static str, end: &'static str| {
+        let range = KeyRange { key: from.into(), end: end.into() };
+        let request = RangeRequest { range, count_only: true, ..RangeRequest::default() };
+        server.front.range(&request).await.unwrap().count
+    };
+    for number in 10..50 {
+        server.put(&format!("k{number}"), "1").await.unwrap();
+    }
+    assert_eq!(count("k40", "l").await, 10);
+    server.put("k99", "1").await.unwrap();
+    assert_eq!((count("k30", "l").await, count("k", "l").await), (21, 41));
+    assert_eq!(*server.link.counted.lock(), 40);
+    // A reversed range is not a part of any other.
+    assert_eq!((count("k45", "k20").await, count("k", "k20").await), (0, 10));
 }
 
 #[tokio::test]
@@ -275,7 +319,7 @@ async fn a_lease_keeps_its_full_time_after_a_takeover_and_then_ends_with_its_key
     let mut watchers = two.front.watchers().unwrap();
     let range = KeyRange { key: "leased".into(), end: Bytes::new() };
     watchers.create(WatchRequest { range, ..WatchRequest::default() }).unwrap();
-    let items = timeout(WAIT, watchers.next()).await.unwrap();
+    let items = next(&mut watchers).await;
     assert!(matches!(&items[..], [WatchItem::Events { events, .. }] if events.len() == 1));
     assert_eq!(two.values(0).await.unwrap(), ["kept=1"]);
     assert!(two.front.leases().await.unwrap().is_empty());
@@ -303,7 +347,7 @@ async fn a_watcher_reads_history_and_continues_with_new_changes() {
     two.put("a", "2500").await.unwrap();
     let mut expected = 0..=2_500;
     while !expected.is_empty() {
-        for item in timeout(WAIT, watchers.next()).await.unwrap() {
+        for item in next(&mut watchers).await {
             let WatchItem::Events { events, .. } = item else { panic!("{item:?}") };
             for event in events {
                 let value = expected.next().unwrap();
@@ -314,5 +358,78 @@ async fn a_watcher_reads_history_and_continues_with_new_changes() {
         }
     }
     two.end().await;
-    assert!(matches!(watchers.next().await[..], [WatchItem::Closed]));
+    assert!(matches!(next(&mut watchers).await[..], [WatchItem::Closed]));
+}
+
+/// The renewal waited behind the batch, and the lease ended. So did the term.
+#[tokio::test]
+async fn a_slow_batch_costs_neither_a_lease_nor_the_seat() {
+    let engine = Arc::default();
+    let one = Server::start(&engine, "one").await;
+    one.lead().await;
+    let (two, id) = (Server::start(&engine, "two").await, LeaseId(7));
+    one.front.execute(Command::LeaseGrant { id, ttl_s: 2 }).await.unwrap();
+    *one.link.batch_time.lock() = Duration::from_millis(2_500);
+    one.put("slow", "1").await.unwrap();
+    let renewed = one.front.execute(Command::LeaseKeepAlive { id }).await.unwrap();
+    assert!(matches!(renewed, Outcome::LeaseKeepAlive { ttl_s: 2, .. }), "{renewed:?}");
+    assert_eq!((two.front.term(), two.front.writer_id()), (1, one.front.server_id()));
+    two.end().await;
+    one.end().await;
+}
+
+/// Each took the other for its own former process, several times a second.
+#[tokio::test]
+async fn two_servers_with_one_address_do_not_take_turns() {
+    let engine = Arc::default();
+    let one = Server::start(&engine, "same").await;
+    one.lead().await;
+    let two = Server::start(&engine, "same").await;
+    two.lead().await;
+    one.wait(|front| front.writer_id() == two.front.server_id()).await;
+    assert_eq!(two.front.position().await.unwrap().term, 2);
+    one.end().await;
+    two.end().await;
+}
+
+#[tokio::test]
+async fn a_key_that_a_cluster_could_refuse_is_refused_before_its_batch() {
+    let server = Server::start(&Arc::default(), "one").await;
+    server.lead().await;
+    server.put(&"k".repeat(4_000), "1").await.unwrap();
+    for key in ["k".repeat(4_001), "\0".repeat(2_001)] {
+        let refused = server.put(&key, "1").await;
+        assert!(matches!(refused, Err(Error::Refused(Refusal::RequestTooLarge))), "{refused:?}");
+    }
+    server.end().await;
+}
+
+#[tokio::test]
+async fn a_watcher_gets_large_values_in_limited_batches() {
+    let engine = Arc::default();
+    let value = "v".repeat(64 << 10);
+    let mut server = Server::start(&engine, "one").await;
+    server.lead().await;
+    for _ in 0..200 {
+        server.put("a", &value).await.unwrap();
+    }
+    // First from the feed, then from the engine.
+    for _ in 0..2 {
+        let mut watchers = server.front.watchers().unwrap();
+        let range = KeyRange { key: "a".into(), end: Bytes::new() };
+        let request = WatchRequest { range, start_revision: Revision(2), ..Default::default() };
+        watchers.create(request).unwrap();
+        let mut revisions = Vec::new();
+        while revisions.len() < 200 {
+            let items = next(&mut watchers).await;
+            let [WatchItem::Events { events, .. }] = &items[..] else { panic!("other items") };
+            assert!(events.len() < 110, "{}", events.len());
+            revisions.extend(events.iter().map(|event| event.record.mod_revision().0));
+        }
+        assert!(revisions.into_iter().eq(2..202));
+        server.end().await;
+        server = Server::start(&engine, "two").await;
+        server.lead().await;
+    }
+    server.end().await;
 }

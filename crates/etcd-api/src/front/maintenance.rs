@@ -17,11 +17,10 @@ impl FrontRouter {
     /// what it uses.
     pub(super) async fn status(&self) -> Result<pb::StatusResponse, Status> {
         let position = self.front.position().await.map_err(|error| refusal(&error))?;
-        let writes_here = matches!(self.front.other_writer(), Ok(None));
         Ok(pb::StatusResponse {
             header: self.header(position.revision),
             version: ETCD_VERSION.to_owned(),
-            leader: if writes_here { self.front.server_id() } else { 0 },
+            leader: self.front.writer_id(),
             raft_term: position.term,
             db_size: position.live_bytes.cast_signed(),
             db_size_in_use: position.live_bytes.cast_signed(),

@@ -120,7 +120,7 @@ impl FrontRouter {
                     Ok(Some(_)) if is_forwarded => {
                         return Err(io::Error::other("the call was already forwarded"));
                     }
-                    Ok(Some(address)) => match self.link.connect(address.to_string()).await {
+                    Ok(Some(address)) => match self.link.connect(address).await {
                         Ok(connection) => return Ok(Some(connection)),
                         Err(error) => failure = error,
                     },

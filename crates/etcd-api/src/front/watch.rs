@@ -83,7 +83,7 @@ pub(super) fn watch(
 /// What a stream waits for.
 enum Next {
     Request(Option<Result<Bytes, Status>>),
-    Items(Vec<WatchItem>),
+    Items,
     Due(Vec<WatchId>),
     Stopped,
 }
@@ -103,7 +103,7 @@ impl Stream {
             let next = tokio::select! {
                 biased;
                 request = request => Next::Request(request),
-                items = self.watchers.next() => Next::Items(items),
+                () = self.watchers.wait() => Next::Items,
                 due = poll_fn(|context| progress.poll_due(context)) => Next::Due(due),
                 () = self.router.draining.cancelled() => Next::Stopped,
             };
@@ -114,7 +114,10 @@ impl Stream {
                 }
                 Next::Request(Some(Err(error))) => return Err(error),
                 Next::Request(None) => self.requests = None,
-                Next::Items(items) => {
+                Next::Items => {
+                    // Requests must not interrupt it: they can arrive more often than it ends.
+                    let taking = self.router.draining.run_until_cancelled(self.watchers.take());
+                    let items = taking.await.ok_or_else(status::stopped)?;
                     let refused = self.find_refused(&items).await?;
                     for item in items {
                         match item {

@@ -5,13 +5,15 @@
 //! can finish the batch if this one dies.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::Tikv;
 use super::attempts::Attempts;
-use super::locks::sort_errors;
+use super::locks::{is_conflict, sort_errors, unexpected};
 use super::regions::{Located, Refusal};
+use super::timestamps::milliseconds;
 use super::wire::tikvpb::{
     BatchRollbackRequest, CommitRequest, Mutation, PrewriteRequest, PrewriteResponse,
 };
@@ -21,8 +23,11 @@ use crate::{Error, Timestamp, Write};
 /// size.
 const LOCK_TTL_MS: u64 = 3000;
 
-/// Size for which a millisecond is added.
-const BYTES_PER_MS: usize = 4096;
+/// Size for which each phase may take a millisecond longer.
+const BYTES_PER_MS: usize = 2048;
+
+/// A batch that may take longer than this locks its first key last, because readers wait for locks.
+const LONG_MS: u64 = 1000;
 
 /// Operations of a [`Mutation`].
 const PUT: i32 = 0;
@@ -36,46 +41,62 @@ impl Tikv {
     ) -> Result<Timestamp, Error> {
         let keys: Vec<Bytes> = writes.iter().map(|write| write.key.clone()).collect();
         let Some(primary) = keys.first().cloned() else { return self.next_timestamp().await };
-        let mut attempts = self.attempts();
-        let locked = async {
-            self.lock(prepared, &primary, writes, &mut attempts).await?;
-            self.timestamps.next(&mut attempts).await
-        };
-        let committed = match locked.await {
+        let extra_ms =
+            (writes.iter().map(Located::size_bytes).sum::<usize>() / BYTES_PER_MS) as u64;
+        let phase = || Attempts::within(self.timeout + Duration::from_millis(extra_ms));
+        let committed = match self.lock_all(prepared, &primary, writes, extra_ms, phase()).await {
             Ok(committed) => committed,
             Err(error) => {
-                self.roll_back(prepared, keys).await;
+                self.roll_back(prepared, keys, phase()).await;
                 return Err(error);
             }
         };
-        let first = self.commit_first(prepared, committed, keys.clone(), &mut attempts).await;
+        let first = self.commit_first(prepared, committed, keys.clone(), &mut phase()).await;
         let rest = match first {
             Ok(rest) => rest,
             Err(error) => {
                 // A batch that may be committed keeps its locks, from which readers finish it.
                 if !matches!(error, Error::Unknown { .. }) {
-                    self.roll_back(prepared, keys).await;
+                    self.roll_back(prepared, keys, phase()).await;
                 }
                 return Err(error);
             }
         };
         let request = |keys: &[Bytes]| commit_request(prepared, committed, keys);
-        if let Err(error) = self.regions.send_all(rest, request, &mut attempts).await {
+        if let Err(error) = self.regions.send_all(rest, request, &mut phase()).await {
             tracing::debug!(%error, "readers will finish a batch");
         }
         Ok(committed)
     }
 
-    /// Locks all keys.
+    /// Locks all keys, and returns the timestamp for their commit.
+    async fn lock_all(
+        &self,
+        prepared: Timestamp,
+        primary: &Bytes,
+        mut writes: Vec<Write>,
+        extra_ms: u64,
+        mut attempts: Attempts,
+    ) -> Result<Timestamp, Error> {
+        let mut lock_ttl = LOCK_TTL_MS + extra_ms;
+        if extra_ms > LONG_MS {
+            // The time of a lock counts from before the batch was prepared.
+            let now = self.timestamps.next(&mut attempts).await?;
+            lock_ttl += milliseconds(now.0).saturating_sub(milliseconds(prepared.0));
+            self.lock(prepared, primary, writes.split_off(1), lock_ttl, &mut attempts).await?;
+        }
+        self.lock(prepared, primary, writes, lock_ttl, &mut attempts).await?;
+        self.timestamps.next(&mut attempts).await
+    }
+
     async fn lock(
         &self,
         prepared: Timestamp,
         primary: &Bytes,
         writes: Vec<Write>,
+        lock_ttl: u64,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
-        let bytes: usize = writes.iter().map(Located::size_bytes).sum();
-        let lock_ttl = LOCK_TTL_MS + (bytes / BYTES_PER_MS) as u64;
         loop {
             let request = |writes: &[Write]| PrewriteRequest {
                 mutations: writes.iter().map(mutation).collect(),
@@ -88,9 +109,8 @@ impl Tikv {
             let replies = self.regions.send_all(writes.clone(), request, attempts).await?;
             let errors = replies.into_iter().flat_map(|PrewriteResponse { errors, .. }| errors);
             let (locks, other) = sort_errors(errors);
-            if let Some(reason) = other {
-                tracing::debug!(%reason, "a batch is refused");
-                return Err(Error::Conflict);
+            if let Some(error) = other {
+                return Err(if is_conflict(&error) { Error::Conflict } else { unexpected(&error) });
             }
             if locks.is_empty() {
                 return Ok(());
@@ -134,13 +154,13 @@ impl Tikv {
     }
 
     /// Removes the locks of a batch that is given up, so that nobody waits for them.
-    async fn roll_back(&self, prepared: Timestamp, keys: Vec<Bytes>) {
+    async fn roll_back(&self, prepared: Timestamp, keys: Vec<Bytes>, mut attempts: Attempts) {
         let request = |keys: &[Bytes]| BatchRollbackRequest {
             start_version: prepared.0,
             keys: keys.to_vec(),
             ..BatchRollbackRequest::default()
         };
-        if let Err(error) = self.regions.send_all(keys, request, &mut self.attempts()).await {
+        if let Err(error) = self.regions.send_all(keys, request, &mut attempts).await {
             tracing::debug!(%error, "the locks of a batch remain until they expire");
         }
     }

@@ -3,6 +3,10 @@
 //! The lock of a transaction's primary key decides. While it exists and is young enough, the
 //! transaction is open. After that it is committed or rolled back, and so are its other keys.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
 use super::Tikv;
 use super::attempts::Attempts;
 use super::regions::Refusal;
@@ -17,15 +21,26 @@ impl Tikv {
         locks: Vec<Lock>,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
-        let mut is_open = false;
+        let mut transactions = BTreeMap::new();
         for lock in locks {
-            is_open |= !self.resolve_one(lock, attempts).await?;
+            let key = lock.key.clone();
+            transactions.entry(lock.lock_version).or_insert((lock, Vec::new())).1.push(key);
+        }
+        let mut is_open = false;
+        for (lock, keys) in transactions.into_values() {
+            is_open |= !self.resolve_one(lock, keys, attempts).await?;
         }
         if is_open { attempts.pause("another transaction has locked a key").await } else { Ok(()) }
     }
 
-    /// Returns whether the transaction has ended.
-    async fn resolve_one(&self, lock: Lock, attempts: &mut Attempts) -> Result<bool, Error> {
+    /// Returns whether the transaction of a lock has ended. Then the regions of these keys have none
+    /// of its locks any more.
+    async fn resolve_one(
+        &self,
+        lock: Lock,
+        keys: Vec<Bytes>,
+        attempts: &mut Attempts,
+    ) -> Result<bool, Error> {
         let now = self.timestamps.next(attempts).await?.0;
         let expires = milliseconds(lock.lock_version) + lock.lock_ttl;
         let checked = self.regions.send_all(
@@ -47,39 +62,44 @@ impl Tikv {
         let resolve = |_: &[_]| ResolveLockRequest {
             start_version: lock.lock_version,
             commit_version: status.commit_version,
-            keys: vec![lock.key.clone()],
             ..ResolveLockRequest::default()
         };
-        self.regions.send_all(vec![lock.key.clone()], resolve, attempts).await?;
+        self.regions.send_all(keys, resolve, attempts).await?;
         Ok(true)
     }
 }
 
-/// Separates the locks from other errors, and describes the first of these.
+/// Separates the locks from other errors, of which it returns the first.
 pub(super) fn sort_errors(
     errors: impl IntoIterator<Item = KeyError>,
-) -> (Vec<Lock>, Option<String>) {
+) -> (Vec<Lock>, Option<KeyError>) {
     let mut locks = Vec::new();
     let mut other = None;
     for error in errors {
         match error.locked {
             Some(lock) => locks.push(lock),
-            None => other = other.or_else(|| Some(format!("{error:?}"))),
+            None => other = other.or(Some(error)),
         }
     }
     (locks, other)
 }
 
+/// Whether the same batch can succeed with a later timestamp.
+pub(super) fn is_conflict(error: &KeyError) -> bool {
+    error.conflict.is_some() || !error.retryable.is_empty()
+}
+
 /// An error of a store that is not about a lock.
-pub(super) fn unexpected(reason: impl Into<String>) -> Error {
-    Error::Unavailable { reason: reason.into().into() }
+pub(super) fn unexpected(error: &KeyError) -> Error {
+    let reason = if error.abort.is_empty() { format!("{error:?}") } else { error.abort.clone() };
+    Error::Unavailable { reason: reason.into() }
 }
 
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::TooLarge => Self::TooLarge,
-            refusal => unexpected(refusal.to_string()),
+            refusal => Self::Unavailable { reason: refusal.to_string().into() },
         }
     }
 }

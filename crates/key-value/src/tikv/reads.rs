@@ -101,7 +101,7 @@ impl Tikv {
     ) -> Result<(), Error> {
         let (locks, other) = sort_errors(errors);
         match other {
-            Some(reason) => Err(unexpected(reason)),
+            Some(error) => Err(unexpected(&error)),
             None => self.resolve(locks, attempts).await,
         }
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use tonic::Code;
 
@@ -28,6 +28,12 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Size of the keys and values in one request, unless a single pair is larger.
 const REQUEST_BYTES_MAX: usize = 2 << 20;
+
+/// What a store adds to each key in its log, whose entries have a limit.
+const KEY_OVERHEAD_BYTES: usize = 128;
+
+/// Calls of one operation at the same time. Further ones would spend their time limit in a queue.
+const CALLS_MAX: usize = 16;
 
 /// A region as last seen.
 #[derive(Clone, Debug)]
@@ -84,7 +90,7 @@ impl Located for Bytes {
     }
 
     fn size_bytes(&self) -> usize {
-        self.len()
+        KEY_OVERHEAD_BYTES + self.len()
     }
 }
 
@@ -94,7 +100,7 @@ impl Located for Write {
     }
 
     fn size_bytes(&self) -> usize {
-        self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+        self.key.size_bytes() + self.value.as_ref().map_or(0, Bytes::len)
     }
 }
 
@@ -199,7 +205,7 @@ impl Regions {
                 .iter()
                 .map(|(region, items)| self.send(region, request(items), attempts))
                 .collect::<Vec<_>>();
-            let answers = join_all(calls).await;
+            let answers: Vec<_> = stream::iter(calls).buffered(CALLS_MAX).collect().await;
             waiting = Vec::new();
             let mut refused = None;
             for ((_, items), answer) in groups.into_iter().zip(answers) {
