@@ -4,10 +4,13 @@ A standby shows them to the etcd port of its primary, which accepts them as proo
 of the primary writes them: the port refuses that to everybody. But the data can be from a place
 where clients wrote them: an older version, another etcd, or a primary with an older version. So the
 secrets are replaced before the port opens, after a promotion, and together with restored data.
+
+On TiKV the servers have another secret, and only the existence of these keys protects the port.
 """
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.state import KEY, new_secrets, read_state
@@ -26,8 +29,11 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from decube.store.embedded import EmbeddedStore
     from decube.store.protocol import Store
+    from decube.store.types import TxnResult
 
 _RETRIES: Final = BackoffPolicy(max_s=10.0)
 
@@ -50,8 +56,21 @@ async def wait_for_secret(own: Store) -> None:
 class ServerSecrets:
     """The secrets of this server's own store. On a standby, all methods change nothing."""
 
-    def __init__(self, store: EmbeddedStore) -> None:
+    def __init__(
+        self,
+        store: Store,
+        write: Callable[[Txn], Awaitable[TxnResult]],
+        is_standby: Callable[[], bool] = lambda: False,
+    ) -> None:
         self._store = store
+        self._write = write
+        self._is_standby = is_standby
+
+    @classmethod
+    def of(cls, store: EmbeddedStore) -> ServerSecrets:
+        """Return those of an embedded store, which are written even if it is full."""
+        write = partial(store.txn, beyond_quota=True)
+        return cls(store, write, lambda: bool(store.statistics()["standby"]))
 
     async def renew(self) -> None:
         """Replace all secrets. Raises what the store raises."""
@@ -80,7 +99,7 @@ class ServerSecrets:
 
     async def _choose(self, *, renews: bool = False) -> None:
         """Make the secrets fit the state."""
-        while not self._store.statistics()["standby"]:
+        while not self._is_standby():
             state, revision = await read_state(self._store)
             has_secret = await has_key(self._store, SECRET_KEY)
             has_objects = renews and await has_key(self._store, KUBERNETES_SECRET_KEY)
@@ -90,5 +109,5 @@ class ServerSecrets:
                 KeyRange(KEY), CompareTarget.MOD_REVISION, CompareOperator.LESS, revision + 1
             )
             wanted = Txn(compares=(unchanged,), success=new_secrets(state, has_objects=has_objects))
-            if (await self._store.txn(wanted, beyond_quota=True)).succeeded:
+            if (await self._write(wanted)).succeeded:
                 return

@@ -35,7 +35,8 @@ class Backend(NamedTuple):
     """`store` is for the application: on a standby it forwards writes to the primary.
 
     `own` is the server's own copy. `exposure` returns what access control cannot protect; an
-    external etcd has it. The other fields are set for an embedded store only.
+    external etcd has it. The other fields are for an embedded store, `logs` and `secrets` also for
+    TiKV.
     """
 
     store: Store
@@ -82,11 +83,12 @@ async def open_backend(
     logs = CoreLogRelay(settings.logging.level)
     resources.callback(logs.close)
     if settings.store.backend == "tikv":
+        from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on etcd
         from decube.daemon.tikv_store import open_tikv  # noqa: PLC0415 - only this backend
 
         tikv = await open_tikv(facts, listeners, resources)
         resources.push_async_callback(listeners.drain)
-        return Backend(tikv, tikv, logs=logs)
+        return Backend(tikv, tikv, logs=logs, secrets=ServerSecrets(tikv, tikv.txn))
     embedded = await open_embedded(settings, directory.path)
     resources.push_async_callback(embedded.close)
     facts.health = StoreHealth(embedded)
@@ -123,7 +125,7 @@ async def _protect(store: EmbeddedStore, data_directory: Path) -> ServerSecrets:
         from decube.access.restores import finish_restore  # noqa: PLC0415 - rarely needed
 
         await finish_restore(store, data_directory)
-    secrets = ServerSecrets(store)
+    secrets = ServerSecrets.of(store)
     await secrets.renew()
     return secrets
 

@@ -11,7 +11,7 @@ from decube.migration.fence import ALARM
 from decube.migration.foreign_writes import check_unused
 from decube.migration.record import OWN_KEYS, Record, Stage
 from decube.migration.switch_mark import is_incomplete
-from decube.migration.users import read_known_users
+from decube.migration.users import check_target, read_known_users
 from decube.store.remote.versions import progress_is_in_order
 from decube.store.types import KeyRange, RangeRequest
 
@@ -43,6 +43,7 @@ async def check(sides: Sides) -> Plan:
             field="prefix",
         )
     users = await read_known_users(sides.source, sides.options.passwords)
+    await check_target(users, sides.target.store)
     found = await sides.target.find_record()
     if found is None:
         await _check_empty(sides)

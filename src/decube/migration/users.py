@@ -94,6 +94,20 @@ async def read_known_users(store: RemoteStore, passwords: Mapping[str, str] | No
     return users
 
 
+async def check_target(users: Users, target: RemoteStore) -> None:
+    """Raise `Invalid` if there are users to move, and the target cannot have any."""
+    if not (users.users or users.roles):
+        return
+    try:
+        await target.send(lambda member: member.auth.UserList, rpc.AuthUserListRequest())
+    except Unimplemented as error:
+        raise Invalid(
+            f"the target cannot have users and roles: {error.message}",
+            field="to",
+            hint="--without-users leaves them out",
+        ) from error
+
+
 async def _check_password(store: RemoteStore, name: str, password: str) -> None:
     if not password:
         return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from typing import TYPE_CHECKING
 
@@ -13,13 +14,16 @@ from tests.support.stores import embedded, remote, serving
 from tests.support.tikv import TikvNode, TikvStandIn
 from tools.migration_command import Migrating
 
-from decube.kit.errors import Exhausted
+from decube.access.state import KEY as STATE_KEY
+from decube.kit.errors import Denied, Exhausted
 from decube.kit.exit_codes import ExitCode
-from decube.store.types import Put, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+    from decube.store.protocol import Store
 
 KEYS = 300
 
@@ -57,6 +61,36 @@ async def test_data_moves_to_a_cluster_and_back_with_one_command(server: TikvNod
         async with remote(server.etcd_address) as store:
             with pytest.raises(Exhausted):
                 await store.txn(Txn(success=(Put(b"late", b""),)))
+
+
+async def test_access_control_that_moves_to_a_cluster_protects_its_port(tmp_path: Path) -> None:
+    """Only REST asked for a token, and any client of the etcd port could turn it off."""
+    with TikvStandIn() as own, TikvNode(tmp_path, own.address) as node:
+        node.ensure_started()
+        async with remote(node.etcd_address) as store:
+            await store.txn(Txn(success=(Put(STATE_KEY, b'{"is_on":true}'),)))
+            with pytest.raises(Denied):
+                async with asyncio.timeout(30):
+                    await read_forever(store)
+
+
+async def read_forever(store: Store) -> None:
+    while True:
+        await store.range(RangeRequest(range=KeyRange(STATE_KEY)))
+
+
+async def test_a_migration_of_users_is_refused_before_the_copy(
+    server: TikvNode, tmp_path: Path
+) -> None:
+    (passwords := tmp_path / "passwords").write_text("ada:secret\n")
+    async with embedded() as first, serving(first) as source:
+        user = {"name": "ada", "password": "secret"}
+        await asyncio.to_thread(call, f"http://{source}", "auth/user/add", user)
+        options = ("--dry-run", "--passwords", str(passwords))
+        async with Migrating.start(source, server.etcd_address, *options) as migrating:
+            code, message = await migrating.ended()
+    assert code != 0
+    assert "--without-users" in message
 
 
 def test_a_feature_without_support_is_named(server: TikvNode) -> None:

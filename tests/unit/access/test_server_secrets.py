@@ -31,12 +31,12 @@ async def test_values_that_clients_can_know_are_replaced() -> None:
     async with embedded() as store:
         planted = tuple(Put(key, value) for key, value in known.items())
         await store.txn(Txn(success=planted))
-        await ServerSecrets(store).renew()
+        await ServerSecrets.of(store).renew()
         found = await values(store)
         assert found.keys() == {KUBERNETES_SECRET_KEY}, "access control is off"
         await write_state(store, AccessState(is_on=True))
         await store.txn(Txn(success=planted))
-        await ServerSecrets(store).renew()
+        await ServerSecrets.of(store).renew()
         found |= await values(store)
         assert found.keys() == SERVER_SECRETS
         assert b"known" not in found.values()
@@ -44,13 +44,13 @@ async def test_values_that_clients_can_know_are_replaced() -> None:
 
 async def test_a_store_without_protection_stays_as_it_is() -> None:
     async with embedded() as store:
-        await ServerSecrets(store).renew()
+        await ServerSecrets.of(store).renew()
         assert (await store.status()).revision == 1
 
 
 async def test_the_secret_follows_a_state_that_others_write() -> None:
     async with embedded() as store, serving(store) as address, remote(address) as client:
-        following = asyncio.create_task(ServerSecrets(store).follow_state())
+        following = asyncio.create_task(ServerSecrets.of(store).follow_state())
         async with asyncio.timeout(WAIT_S_MAX):
             await write_state(client, AccessState(is_on=True))
             await wait_for_secret(store)

@@ -101,7 +101,7 @@ class Membership:
         lacked = self.look().missing
         await self._core.promote(force=force)
         # The last primary may have had an older version, whose clients could write them.
-        await ServerSecrets(self._own).renew()
+        await ServerSecrets.of(self._own).renew()
         _log.warning("this server is the primary now", **self._position(), lacked=lacked or None)
         await self.follow_role()
 
