@@ -23,8 +23,8 @@ from tests.conformance.differential.run import (
 from tests.conformance.differential.sides import Side
 from tests.conformance.differential.users import UserRequests
 from tests.conformance.gateway.sides import GatewaySide
+from tests.support import stores
 from tests.support.node import EtcdProcess, NodeProcess
-from tests.support.stores import ENGINES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
     Pair = Callable[[int], AbstractContextManager[Servers]]
 
+ENGINES = (*stores.ENGINES, "memory")
 STEPS = 2_500
 SEEDS = range(3)
 SLOW_SEEDS = range(3, 803)
@@ -96,8 +97,7 @@ def check(seed: int, pair: Pair) -> None:
 
 def check_users(seed: int, pair: Pair) -> None:
     requests = UserRequests(seed)
-    # Two seeds in a row have different engines.
-    connect = GatewaySide if seed // 2 % 2 else Side
+    connect = GatewaySide if seed % 2 else Side
     check_steps(seed, pair, requests, requests.steps(STEPS), connect)
 
 

@@ -19,8 +19,12 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("engine", [*ENGINES, pytest.param("tikv", marks=pytest.mark.slow)])
-def test_a_deployment_survives_a_restart_of_its_store(tmp_path: Path, engine: str) -> None:
+@pytest.mark.parametrize(
+    "engine", [*ENGINES, *(pytest.param(one, marks=pytest.mark.slow) for one in ("memory", "tikv"))]
+)
+def test_a_deployment_runs_and_survives_a_restart_of_a_durable_store(
+    tmp_path: Path, engine: str
+) -> None:
     if not (PROGRAMS / "kube-apiserver").exists():
         pytest.skip("Kubernetes' programs are not installed: `make kubernetes`")
     with ExitStack() as stack:
@@ -43,8 +47,9 @@ def test_a_deployment_survives_a_restart_of_its_store(tmp_path: Path, engine: st
 
         kubectl("create", "deployment", "web", "--image=web", "--replicas=3")
         wait_until(lambda: pods() == 3, "the controllers have created the pods")
-        store.kill()
-        store.ensure_started()
+        if engine != "memory":
+            store.kill()
+            store.ensure_started()
         wait_until(lambda: "web" in kubectl("get", "deployments"), "the API server reads again")
         kubectl("scale", "deployment", "web", "--replicas=5")
         wait_until(lambda: pods() == 5, "the controllers continue")

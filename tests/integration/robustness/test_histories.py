@@ -39,8 +39,11 @@ PROCESS_AND_NETWORK = (
     "delay",
 )
 DISK = ("slow_disk", "failing_disk", "kill")
-# Five mixes with each pair of these are 100 histories.
-TIKV = ("kill", "pause", "cut", "blackhole", "lose_answers")
+# Five mixes with each pair of five faults are 100 histories.
+OF_ENGINES = {
+    "disk": (disk_target, (*DISK, "pause", "cut")),
+    "tikv": (tikv_target, ("kill", "pause", "cut", "blackhole", "lose_answers")),
+}
 OPERATIONS_MIN = 100
 
 # Restarts of a server can take long on a busy machine.
@@ -88,21 +91,22 @@ async def test_a_store_in_a_tikv_cluster_keeps_every_guarantee(trials: Trials) -
 
 @pytest.mark.slow
 @pytest.mark.timeout(7000)
-async def test_a_hundred_histories_of_a_tikv_cluster_keep_every_guarantee(trials: Trials) -> None:
+@pytest.mark.parametrize("engine", OF_ENGINES)
+async def test_a_hundred_histories_of_an_engine_keep_every_guarantee(
+    trials: Trials, engine: str
+) -> None:
     totals = Totals()
-    pairs = list(itertools.permutations(TIKV, 2))
+    make, possible = OF_ENGINES[engine]
+    pairs = list(itertools.permutations(possible, 2))
     for seed, (mix, faults) in enumerate(itertools.product(MIXES, pairs)):
-        await check(trials, tikv_target, Plan(mix, faults, seed), totals)
+        await check(trials, make, Plan(mix, faults, seed), totals)
     print(totals)  # noqa: T201 - the evidence
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(7000)
 async def test_hundreds_of_histories_keep_every_guarantee(trials: Trials) -> None:
-    """Each mix of requests runs with each fault, alone and after each other fault.
-
-    Every other history is of a store with the engine `disk`.
-    """
+    """Each mix of requests runs with each fault, alone and after each other fault."""
     totals = Totals()
     pairs = [(fault,) for fault in PROCESS_AND_NETWORK]
     pairs += itertools.permutations(PROCESS_AND_NETWORK, 2)
@@ -110,7 +114,5 @@ async def test_hundreds_of_histories_keep_every_guarantee(trials: Trials) -> Non
     rounds = max(1, EFFORT // 20)
     for seed, (mix, faults) in enumerate(itertools.product(MIXES, (pairs + disks) * rounds)):
         make = decube_target if faults in pairs else faulty_target
-        if seed % 2:
-            make = disk_target
         await check(trials, make, Plan(mix, faults, seed), totals)
     print(totals)  # noqa: T201 - the figures of docs/internals/verification.md
