@@ -30,6 +30,7 @@ from decube.parts.orchestrator.kubernetes_api.app import KubernetesApi
 from decube.parts.orchestrator.kubernetes_api.auditing import Auditing
 from decube.parts.orchestrator.kubernetes_api.incoming import Incoming
 from decube.parts.orchestrator.kubernetes_api.limits import LIMITS, Limits
+from decube.parts.orchestrator.kubernetes_api.links import Links
 from decube.parts.orchestrator.kubernetes_api.routes import Routes
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
@@ -205,6 +206,7 @@ class OwnApi:
             certificates=NodeCertificates("x" * 32),
             usage=Usage(clock),
             addresses=PolicyAddresses(self.feeds),
+            links=Links(SequentialIds()),
             readiness=Readiness(store, self.guard.wait_until_ready, clock),
             limits=limits,
         )

@@ -22,6 +22,7 @@ from decube.kit.unix_sockets import short_address
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+    from socket import socket
 
     from decube.client.connections import Answer
     from decube.client.rest import Destination
@@ -46,7 +47,9 @@ class Request(NamedTuple):
 class HttpClient:
     """Sends requests to one server."""
 
-    def __init__(self, destination: Destination) -> None:
+    def __init__(self, destination: Destination, tunnel: socket | None = None) -> None:
+        """With `tunnel`, one connection uses this Unix socket, which leads to the server."""
+        self._tunnel = tunnel
         self._to = destination
         name = destination.name or destination.host
         host = name if ":" not in name else f"[{name}]"
@@ -174,7 +177,15 @@ class HttpClient:
     ) -> C:
         loop, to = asyncio.get_running_loop(), self._to
         async with asyncio.timeout(timeout_s):
-            if to.socket is not None:
+            if self._tunnel is not None:
+                # The transport closes its own copy, at a later time.
+                await loop.create_unix_connection(
+                    lambda: connection,
+                    sock=self._tunnel.dup(),
+                    ssl=to.context,
+                    server_hostname=to.name,
+                )
+            elif to.socket is not None:
                 with short_address(to.socket) as path:
                     await loop.create_unix_connection(lambda: connection, path)
             else:

@@ -22,7 +22,9 @@ from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.identity.user_certificates import UserCertificates
 from decube.parts.orchestrator.kubernetes_api.app import KubernetesApi
 from decube.parts.orchestrator.kubernetes_api.auditing import Auditing
+from decube.parts.orchestrator.kubernetes_api.links import Links
 from decube.parts.orchestrator.kubernetes_api.routes import Routes
+from decube.parts.orchestrator.kubernetes_api.tunnels import Tunnels
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
 from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
@@ -74,7 +76,8 @@ class OrchestratorPart(Part):
         sealed = SealedStore(store, self._encryption)
         self._leases = NodeLeases(sealed, self._clock, lambda: self._is_leading)
         self._feeds = Feeds(self._leases)
-        self._known = Known(self._leases, self._feeds, self._clock)
+        links = Links(RandomIds())
+        self._known = Known(self._leases, self._feeds, self._clock, Tunnels(links))
         resources = Resources(self._leases, self._clock, RandomIds(), self._leases, self._known)
         self._resources = resources
         self._token_key = TokenKey(identity.secret)
@@ -92,6 +95,7 @@ class OrchestratorPart(Part):
             certificates=NodeCertificates(identity.secret),
             usage=self._usage,
             addresses=self._addresses,
+            links=links,
             readiness=self._readiness,
         )
         self.api = KubernetesApi(routes, Auditing(guard), drain)

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl
 from decube.access.users import ADMINISTRATORS
 from decube.parts.orchestrator.identity.node_certificates import NODE_PREFIX
 from decube.parts.orchestrator.kubernetes_api.answers import Pieces, Stream
-from decube.parts.orchestrator.kubernetes_api.links import Links, pass_on
+from decube.parts.orchestrator.kubernetes_api.links import pass_on
 from decube.parts.orchestrator.kubernetes_api.proxying import Proxy, proxied_path
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 from decube.parts.orchestrator.resources.kinds import kind_of
@@ -18,8 +18,8 @@ from decube.parts.orchestrator.resources.simulated import is_simulated
 
 if TYPE_CHECKING:
     from decube.access.users import User
-    from decube.kit.ids import Ids
     from decube.parts.orchestrator.kubernetes_api.incoming import Incoming
+    from decube.parts.orchestrator.kubernetes_api.links import Links
     from decube.parts.orchestrator.kubernetes_api.request import Target
     from decube.parts.orchestrator.policies.following import PolicyAddresses
     from decube.parts.orchestrator.resources.kinds import Object
@@ -48,10 +48,10 @@ _PULL_FAILURES: Final = {
 class Containers:
     """Connects clients with the agents of their pods, and answers the agents."""
 
-    def __init__(self, resources: Resources, addresses: PolicyAddresses, ids: Ids) -> None:
+    def __init__(self, resources: Resources, addresses: PolicyAddresses, links: Links) -> None:
         self._resources = resources
         self._addresses = addresses
-        self._links = Links(ids)
+        self._links = links
         self._proxy = Proxy(resources, self._links)
 
     async def answer(self, target: Target, request: Incoming) -> Stream:

@@ -1,4 +1,4 @@
-"""Connections that agents open for logs, `exec` and port-forward.
+"""Connections that agents open for logs, `exec`, port-forward and webhooks.
 
 Nodes need no open port. An agent keeps one request open, on which it gets tasks. For each task it
 opens a connection of its own, which begins with a line of JSON: the status and headers for the
@@ -119,6 +119,10 @@ class Links:
         except TimeoutError as error:
             text = f'the agent of node "{node}" did not answer in time'
             raise Refused("ServiceUnavailable", text) from error
+        except asyncio.CancelledError:
+            if wanted.done() and not wanted.cancelled():
+                wanted.result().close()
+            raise
         finally:
             del self._wanted[link_id]
 
@@ -133,8 +137,9 @@ class Links:
         call_when_gone(cast("LitestarScope", scope), link.close)
         headers = [(b"connection", b"Upgrade"), (b"upgrade", b"decube")]
         await send({"type": _START, "status": _SWITCHING, "headers": headers})
-        wanted.set_result(link)
-        await link.is_over.wait()
+        if not wanted.done():
+            wanted.set_result(link)
+            await link.is_over.wait()
         break_off(cast("LitestarScope", scope))
 
 

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.kubernetes_api.incoming import Incoming
     from decube.parts.orchestrator.kubernetes_api.limits import Limits
+    from decube.parts.orchestrator.kubernetes_api.links import Links
     from decube.parts.orchestrator.kubernetes_api.request import Target
     from decube.parts.orchestrator.policies.following import PolicyAddresses
     from decube.parts.orchestrator.readiness import Readiness
@@ -100,6 +101,7 @@ class Routes:
         certificates: NodeCertificates,
         usage: Usage,
         addresses: PolicyAddresses,
+        links: Links,
         readiness: Readiness,
         limits: Limits = LIMITS,
     ) -> None:
@@ -121,7 +123,7 @@ class Routes:
         self._deletions = Deletions(store, resources, clock)
         self._scaling = Scaling(resources, clock)
         self._evictions = Evictions(store, resources, clock)
-        self._containers = Containers(resources, addresses, RandomIds())
+        self._containers = Containers(resources, addresses, links)
         self._metrics = Metrics(usage, feeds, clock)
 
     async def answer(self, request: Incoming) -> Answer | Pieces | Stream:

@@ -17,6 +17,7 @@ from decube.store.types import KeyRange, RangeRequest, Revision
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
+    from decube.parts.orchestrator.resources.admission.webhooks.destinations import PodTunnels
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.selection import View
@@ -31,7 +32,11 @@ _KEY: Final = attrgetter("key")
 class Known:
     """Finds objects in the caches of a server. Callers do not modify them."""
 
-    def __init__(self, store: Store, feeds: Feeds, clock: Clock) -> None:
+    def __init__(
+        self, store: Store, feeds: Feeds, clock: Clock, tunnels: PodTunnels | None = None
+    ) -> None:
+        """With `tunnels`, webhooks in pods are called through the agents of their nodes."""
+        self.tunnels = tunnels
         self._store = store
         self._feeds = feeds
         self._clock = clock

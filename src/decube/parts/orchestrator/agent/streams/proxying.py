@@ -1,4 +1,4 @@
-"""Passes an HTTP request of a client on to a port of a pod."""
+"""Passes an HTTP request of a client, or a connection of the server, on to a port of a pod."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 _CONNECT_S_MAX: Final = 10.0
 _HEAD_S_MAX: Final = 300.0
+_SWITCHING: Final = 101
 
 
 async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
@@ -26,24 +27,13 @@ async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
 
     The version is 1.0, so the answer has no chunks and ends with its connection.
     """
-    address = await _address(task, node)
     target = f"{task.path}?{task.query}" if task.query else task.path
     lines = [
         f"{task.method} {target} HTTP/1.0",
         f"host: {task.pod['name']}:{task.port}",
         *(f"{name}: {value}" for name, values in task.headers.items() for value in values),
     ]
-    try:
-        async with asyncio.timeout(_CONNECT_S_MAX):
-            reader, writer = await asyncio.open_connection(
-                address,
-                task.port,
-                limit=HEAD_BYTES_MAX,
-                ssl=_any_certificate() if task.is_secure else None,
-            )
-    except (OSError, TimeoutError) as error:
-        text = f"pod {task.pod['name']} does not answer on port {task.port}"
-        raise Unavailable(text) from error
+    reader, writer = await _connect(task, node)
     try:
         writer.write("\r\n".join((*lines, "", "")).encode("latin-1"))
         length = int(task.headers.get("content-length", ["0"])[0])
@@ -61,6 +51,33 @@ async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
     finally:
         with suppress(OSError):
             writer.close()
+
+
+async def pass_bytes(task: Task, node: Node, upstream: Upstream) -> None:
+    """Connect the server with a port of a pod until one of them ends. Raises `DecubeError`."""
+    reader, writer = await _connect(task, node)
+    try:
+        await upstream.begin(_SWITCHING, ())
+        await copy_both(reader, writer, upstream)
+    finally:
+        with suppress(OSError):
+            writer.close()
+
+
+async def _connect(task: Task, node: Node) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to the port of a task. Raises `DecubeError`."""
+    address = await _address(task, node)
+    try:
+        async with asyncio.timeout(_CONNECT_S_MAX):
+            return await asyncio.open_connection(
+                address,
+                task.port,
+                limit=HEAD_BYTES_MAX,
+                ssl=_any_certificate() if task.is_secure else None,
+            )
+    except (OSError, TimeoutError) as error:
+        text = f"pod {task.pod['name']} does not answer on port {task.port}"
+        raise Unavailable(text) from error
 
 
 async def _address(task: Task, node: Node) -> str:

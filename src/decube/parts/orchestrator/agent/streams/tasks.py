@@ -11,7 +11,7 @@ import structlog
 from decube.client.http_client import HttpClient
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.streams.logs import send_log
-from decube.parts.orchestrator.agent.streams.proxying import pass_request
+from decube.parts.orchestrator.agent.streams.proxying import pass_bytes, pass_request
 from decube.parts.orchestrator.agent.streams.runtime import connect_runtime
 from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
@@ -30,7 +30,7 @@ _log = structlog.get_logger("decube.agent")
 class Task(msgspec.Struct):
     """What a client wants. `query` and `headers` are those of its request.
 
-    `path`, `port` and `is_secure` say where in a pod an HTTP request leads.
+    `path`, `port` and `is_secure` say where in a pod an HTTP request or a tunnel leads.
     """
 
     id: str
@@ -122,6 +122,8 @@ class Tasks:
                         await send_log(task, self._node, upstream)
                     elif task.kind == "proxy":
                         await pass_request(task, self._node, upstream)
+                    elif task.kind == "tunnel":
+                        await pass_bytes(task, self._node, upstream)
                     else:
                         await connect_runtime(task, self._node, upstream)
                 except DecubeError as error:

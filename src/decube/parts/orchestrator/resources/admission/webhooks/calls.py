@@ -1,9 +1,15 @@
-"""Calls webhooks, each time over a new connection to the current address."""
+"""Calls webhooks, each time over a new connection to the current address.
+
+The connection to a pod leads through the agent of its node, so the server needs no route to pods.
+If that agent is not connected to this server, the server connects to the address itself.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import ssl
+from contextlib import closing, nullcontext
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
@@ -23,6 +29,9 @@ from decube.parts.orchestrator.resources.admission.webhooks.destinations import 
 )
 
 if TYPE_CHECKING:
+    from contextlib import AbstractAsyncContextManager
+    from socket import socket
+
     from decube.client.connections import Answer
     from decube.parts.orchestrator.resources.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.resources.admission.webhooks.answers import Response
@@ -32,6 +41,7 @@ if TYPE_CHECKING:
 
 _AUTHORITIES_MAX: Final = 64
 _VERSIONS: Final = ("v1", "v1beta1")
+_LATE: Final = "context deadline exceeded"
 _NOT_FOUND: Final = 404
 _SUCCESS: Final = range(200, 300)
 
@@ -68,26 +78,29 @@ async def post(config: Object, review: Object, timeout_s: int, known: Known) -> 
     """
     place = await place_of(config, known)
     url = f"{place.url}?timeout={timeout_s}s"
-    client = _client(place, config.get("caBundle") or "")
+    context = _trusting(config.get("caBundle") or "")
+    to = Destination(
+        f"{place.name}:{place.port}", place.address, place.port, "", context, None, place.name
+    )
     sent = Request("POST", f"{place.path}?timeout={timeout_s}s", msgspec.json.encode(review))
     try:
-        answer = await client.send(sent, token="", timeout_s=timeout_s)
+        async with asyncio.timeout(timeout_s), _tunnel(place, known) as tunnel:
+            with closing(HttpClient(to, tunnel)) as client:
+                answer = await client.send(sent, token="", timeout_s=timeout_s)
+    except TimeoutError as error:
+        raise unreachable(url, _LATE) from error
     except DecubeError as error:
         is_late = isinstance(error.__cause__, TimeoutError)
-        reason = "context deadline exceeded" if is_late else error.message
-        raise unreachable(url, reason) from error
-    finally:
-        client.close()
+        raise unreachable(url, _LATE if is_late else error.message) from error
     if answer.status not in _SUCCESS:
         raise WebhookFailed(f"failed to call webhook: {_refusal(answer)}")
     return answer.body
 
 
-def _client(place: Place, authority: str) -> HttpClient:
-    address, context = f"{place.name}:{place.port}", _trusting(authority)
-    return HttpClient(
-        Destination(address, place.address, place.port, "", context, None, place.name)
-    )
+def _tunnel(place: Place, known: Known) -> AbstractAsyncContextManager[socket | None]:
+    if place.pod is None or known.tunnels is None:
+        return nullcontext()
+    return known.tunnels.open(place.pod, place.port)
 
 
 @lru_cache(_AUTHORITIES_MAX)

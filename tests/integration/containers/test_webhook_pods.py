@@ -1,0 +1,160 @@
+"""A server without a route to pods calls the webhooks in them through their agents."""
+
+from __future__ import annotations
+
+import base64
+import json
+import subprocess
+import sys
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support import webhook_program
+from tests.support.certificates import TestAuthority
+from tests.support.containerd import IMAGE
+from tests.support.machines import cluster_of_machines
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.agent import Cluster
+
+Object = dict[str, Any]
+PORT, CLOSED_PORT = 443, 444
+
+
+@pytest.fixture(scope="module")
+def authority(tmp_path_factory: pytest.TempPathFactory) -> TestAuthority:
+    return TestAuthority(tmp_path_factory.mktemp("authority"))
+
+
+@pytest.fixture(scope="module")
+def cluster(
+    tmp_path_factory: pytest.TempPathFactory, authority: TestAuthority
+) -> Iterator[Cluster]:
+    pair = authority.issue("hook", "hook.default.svc")
+    program = (sys.executable, "-I", webhook_program.__file__, pair.cert_file, pair.key_file)
+    container = {
+        "name": "main",
+        "image": IMAGE,
+        "command": ["chroot", "/machine", *map(str, program)],
+        "volumeMounts": [{"name": "machine", "mountPath": "/machine", "readOnly": True}],
+        "readinessProbe": {"tcpSocket": {"port": 8443}, "periodSeconds": 1},
+    }
+    ports = [
+        {"name": "open", "port": PORT, "targetPort": 8443},
+        {"name": "closed", "port": CLOSED_PORT, "targetPort": 8444},
+    ]
+    with cluster_of_machines(tmp_path_factory.mktemp("cluster"), ["one"]) as running:
+        volumes = [{"name": "machine", "hostPath": {"path": "/"}}]
+        running.run_pod("hook", containers=[container], volumes=volumes)
+        create(running, "v1", "Service", "hook", spec={"selector": {"app": "hook"}, "ports": ports})
+        ready = ("get", "endpointslices", "--selector=kubernetes.io/service-name=hook", "-o")
+        path = "jsonpath={.items[*].endpoints[*].conditions.ready}"
+        wait_until(lambda: running.kubectl(*ready, path) == "true", "the webhook is ready")
+        yield running
+
+
+def create(cluster: Cluster, version: str, kind: str, name: str, **content: object) -> None:
+    item = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **content}
+    cluster.kubectl("create", "-f", "-", given=json.dumps(item))
+
+
+def client_config(authority: TestAuthority, port: int = PORT) -> Object:
+    return {
+        "service": {"namespace": "default", "name": "hook", "port": port},
+        "caBundle": base64.b64encode(authority.ca_file.read_bytes()).decode(),
+    }
+
+
+def reviewed(  # noqa: PLR0913 - what the tests vary
+    cluster: Cluster,
+    name: str,
+    config: Object,
+    *,
+    text: str = "a",
+    timeout_s: int = 30,
+    is_ok: bool = True,
+) -> str:
+    """Return what the webhook adds to a new ConfigMap, or the error."""
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
+    hook = {
+        "name": "hook.example.com",
+        "clientConfig": config,
+        "rules": [{**rule, "operations": ["CREATE"]}],
+        "objectSelector": {"matchLabels": {"hook": name}},
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+        "timeoutSeconds": timeout_s,
+    }
+    version = "admissionregistration.k8s.io/v1"
+    create(cluster, version, "MutatingWebhookConfiguration", name, webhooks=[hook])
+    metadata = {"name": name, "labels": {"hook": name}}
+    item = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"text": text}}
+    command = ("create", "-f", "-", "-o", "jsonpath={.data.seen}")
+    return cluster.kubectl(*command, given=json.dumps(item), is_ok=is_ok)
+
+
+def test_a_webhook_changes_a_large_object(cluster: Cluster, authority: TestAuthority) -> None:
+    text = "0123456789" * 40_000
+    assert reviewed(cluster, "large", client_config(authority), text=text) == text
+
+
+def test_a_webhook_converts_objects(cluster: Cluster, authority: TestAuthority) -> None:
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    webhook = {"clientConfig": client_config(authority), "conversionReviewVersions": ["v1"]}
+    spec = {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"plural": "things", "kind": "Thing"},
+        "versions": [
+            {"name": name, "served": True, "storage": name == "v1", "schema": schema}
+            for name in ("v1", "v2")
+        ],
+        "conversion": {"strategy": "Webhook", "webhook": webhook},
+    }
+    name = "things.example.com"
+    create(cluster, "apiextensions.k8s.io/v1", "CustomResourceDefinition", name, spec=spec)
+    cluster.kubectl("wait", "--for=condition=Established", f"crd/{name}", "--timeout=50s")
+    create(cluster, "example.com/v1", "Thing", "a")
+    found = cluster.kubectl("get", "--raw", "/apis/example.com/v2/namespaces/default/things/a")
+    assert json.loads(found).items() >= {"apiVersion": "example.com/v2", "by": "pod"}.items()
+    cluster.kubectl("delete", "crd", name)
+
+
+def test_the_server_checks_the_certificate_of_the_pod(
+    cluster: Cluster, authority: TestAuthority
+) -> None:
+    other = TestAuthority(authority.directory, "other")
+    assert "certificate" in reviewed(cluster, "foreign", client_config(other), is_ok=False)
+
+
+def test_a_silent_webhook_fails_after_its_timeout(
+    cluster: Cluster, authority: TestAuthority
+) -> None:
+    refused = reviewed(cluster, "slow", client_config(authority), timeout_s=1, is_ok=False)
+    assert 'timeout=1s": context deadline exceeded' in refused
+
+
+def test_a_closed_port_is_named(cluster: Cluster, authority: TestAuthority) -> None:
+    refused = reviewed(cluster, "closed", client_config(authority, CLOSED_PORT), is_ok=False)
+    assert "pod hook does not answer on port 8444" in refused
+
+
+def test_without_the_agent_the_server_connects_itself(
+    cluster: Cluster, authority: TestAuthority
+) -> None:
+    (agent,) = cluster.agents
+    assert cluster.network is not None
+    assert agent.machine is not None
+    route = [cluster.pod("hook")["status"]["podIP"], "via", agent.machine.address]
+    agent.stop()
+    with cluster.network.entered():
+        subprocess.run(["ip", "route", "add", *route], check=True)
+    try:
+        assert reviewed(cluster, "direct", client_config(authority)) == "a"
+    finally:
+        with cluster.network.entered():
+            subprocess.run(["ip", "route", "delete", *route], check=True)
+        agent.start()
