@@ -8,11 +8,16 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from decube.cli.failures import INTERRUPTED, PIPE_CLOSED, report_error
-from decube.kit.errors import DecubeError, Exhausted
+from decube.kit.errors import DecubeError, Exhausted, Invalid
 from decube.kit.imports import absent
 from decube.kit.output_encoding import accept_all_characters
 
 _OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
+# Commands that users of kubectl try, with the one to use instead if there is one.
+_OF_KUBECTL: Final = {
+    **dict.fromkeys(("logs", "exec", "port-forward", "cp", "expose", "edit", "patch", "label"), ""),
+    "uncordon": "use `decube drain --undo NODE`",
+}
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -82,6 +87,9 @@ def _usual(arguments: Sequence[str]) -> Sequence[str]:
         return ["up", *arguments]
     if first == "help":
         return [*rest, "--help"]
+    if first in _OF_KUBECTL:
+        hint = _OF_KUBECTL[first] or f'use kubectl {first}, after eval "$(decube kubeconfig)"'
+        raise Invalid(f'unknown command "{first}"', hint=hint)
     if first == "--version":
         return ["version", *rest]
     return arguments

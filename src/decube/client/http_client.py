@@ -124,7 +124,7 @@ class HttpClient:
         head = (
             f"{request.method} {self._to.base}{request.path} HTTP/1.1\r\n"
             f"host: {self._host}\r\n{authorization}accept: {request.accept}\r\n"
-            f"content-type: {request.media_type}\r\n"
+            f"user-agent: decube\r\ncontent-type: {request.media_type}\r\n"
             f"content-length: {len(request.body)}\r\n\r\n"
         )
         return head.encode("latin-1") + request.body

@@ -124,6 +124,7 @@ def test_a_directory_is_applied_and_a_wrong_file_is_named(cli: InnerCli, tmp_pat
         (("get", "pods", "a", "svc/b"), 2, '"pods" is not TYPE/NAME'),
         (("delete", "pods"), 2, "--all"),
         (("apply",), 2, "--file is required"),
+        (("logs", "web"), 2, "use kubectl logs"),
     ],
 )
 def test_errors_name_the_next_step(
@@ -142,6 +143,27 @@ def test_fields_of_another_program_are_changed_only_with_force(
     assert (refused.returncode, "--force-conflicts" in refused.stderr) == (5, True)
     forced = cli("apply", "-f", "-", "--force-conflicts", typed=shared % "two")
     assert forced.stdout == "configmap/shared configured\n"
+
+
+def test_a_file_takes_over_from_kubectl_and_from_commands(
+    cli: InnerCli, server: Orchestrator
+) -> None:
+    """Removed fields stayed, and `decube scale` was another program for `decube apply`."""
+    first = WEB.replace("web", "taken").replace("args:", "ports: [{containerPort: 80}], args:")
+    server.kubectl("apply", "-f", "-", given=first)
+    assert cli("diff", "-f", "-", typed=first).stdout == ""
+    assert cli("scale", "deploy/taken", "--replicas", "3").returncode == 0
+    second = WEB.replace("web", "taken").replace("port:", "other:").replace(":1", ":2")
+    assert "-  port:" in cli("diff", "-f", "-", typed=second).stdout
+    applied = cli("apply", "-f", "-", typed=second)
+    assert applied.returncode == 0, applied.stderr
+    both = server.kubectl("get", "cm/taken", "deploy/taken", "-o", "json")
+    settings, deployment = json.loads(both)["items"]
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    assert (settings["data"], deployment["spec"]["replicas"]) == ({"other": "80"}, 2)
+    assert (container["image"], "ports" in container) == ("taken:2", False)
+    assert server.kubectl("diff", "-f", "-", given=second) == ""
+    server.kubectl("delete", "-f", "-", given=second)
 
 
 def test_changes_are_printed_while_they_happen(cli: InnerCli) -> None:

@@ -2,6 +2,9 @@
 
 Fields that still are as this annotation says belong to kubectl, so `kubectl apply --server-side`
 has no conflict about them. It keeps the annotation current for older clients.
+
+`decube apply` does the same. It also removes the fields that kubectl applied and its file lacks,
+and has no conflict with what other commands of `decube` changed.
 """
 
 from __future__ import annotations
@@ -21,10 +24,18 @@ from decube.parts.orchestrator.resources.patches.managed.comparing import (
     managed_part,
     without_unmanaged,
 )
+from decube.parts.orchestrator.resources.patches.managed.entries import (
+    APPLY,
+    identity,
+    listed_entries,
+    read_entries,
+)
 from decube.parts.orchestrator.resources.patches.managed.sets import (
     Fields,
     as_json,
     difference,
+    intersection,
+    union,
 )
 
 if TYPE_CHECKING:
@@ -35,14 +46,20 @@ if TYPE_CHECKING:
 
 _ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _KUBECTL: Final = "kubectl"
+_CLIENT_SIDE: Final = "kubectl-client-side-apply"
+_DECUBE: Final = "decube"
+_KEPT: Final[Fields] = {"f:metadata": {"f:annotations": {".": {}, f"f:{_ANNOTATION}": {}}}}
 
 
 def apply_as(
     live: Object, config: Object, kind: ObjectType, writer: Writer, *, is_forced: bool
 ) -> Applied:
     """Apply a configuration, with the rules for kubectl. Raises `Conflicts` and `Malformed`."""
-    if writer.manager != _KUBECTL:
+    if writer.manager not in (_KUBECTL, _DECUBE):
         return apply(live, config, kind, writer, is_forced=is_forced)
+    own: tuple[str, ...] = ()
+    if writer.manager == _DECUBE:
+        live, own = _taken_over(live, writer), (_DECUBE,)
     try:
         found = apply(live, config, kind, writer, is_forced=is_forced)
     except Conflicts as conflicts:
@@ -50,7 +67,7 @@ def apply_as(
         left = [
             (entry, rest)
             for entry, fields in conflicts.found
-            if (rest := difference(fields, allowed))
+            if entry.get("manager") not in own and (rest := difference(fields, allowed))
         ]
         if left:
             raise Conflicts(left) from None
@@ -61,6 +78,22 @@ def apply_as(
     annotations = {**annotations, _ANNOTATION: _encoded(config)}
     metadata = {**found.item["metadata"], "annotations": annotations}
     return Applied({**found.item, "metadata": metadata}, found.entries)
+
+
+def _taken_over(live: Object, writer: Writer) -> Object:
+    """Return an object as if a writer had applied what client-side `kubectl apply` has."""
+    managers = read_entries(live["metadata"].get("managedFields"))
+    taken: Fields = {}
+    for name, entry in managers.items():
+        if entry.get("manager") == _CLIENT_SIDE:
+            taken = union(taken, difference(entry["fieldsV1"], _KEPT))
+            managers[name] = {**entry, "fieldsV1": intersection(entry["fieldsV1"], _KEPT)}
+    if not taken:
+        return live
+    name = identity(writer.entry(APPLY, {}))
+    managers[name] = writer.entry(APPLY, union(managers.get(name, {}).get("fieldsV1", {}), taken))
+    entries = [entry for entry in listed_entries(managers) if entry["fieldsV1"]]
+    return {**live, "metadata": {**live["metadata"], "managedFields": entries}}
 
 
 def _allowed(live: Object, shape: Shape) -> Fields:
