@@ -11,5 +11,5 @@ QUOTA = "quota"
 QUOTA_HINT = (
     "delete keys with `decube kv del`, then run `decube kv compact --physical`; or restart with a "
     "higher etcd.quota_backend_bytes (an etcd: --quota-backend-bytes). Then end the alarm with "
-    "`decube kv alarm disarm`"
+    "`decube kv alarm disarm`. But if `decube migrate` has moved this store, use the new one"
 )
