@@ -7,6 +7,7 @@ watches keep every guarantee of etcd's API, against the store's own log.
 from __future__ import annotations
 
 import itertools
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -51,12 +52,15 @@ pytestmark = pytest.mark.timeout(600)
 
 
 async def check(trials: Trials, make: Callable[[Path], Target], plan: Plan, totals: Totals) -> None:
-    summary, verdict = await trials.run(make, plan)
-    assert not verdict.violated, f"{plan}: {verdict}"
-    assert summary["followed"], f"{plan}: the last events did not arrive"
-    assert summary["operations"] > OPERATIONS_MIN, f"{plan}: too few operations: {summary}"
-    assert summary["events"] > OPERATIONS_MIN, f"{plan}: too few events: {summary}"
-    totals.add(plan, summary)
+    """Check a history. A busy machine may make too short a one, and then a longer one follows."""
+    for factor in (1, 3, 9):
+        summary, verdict = await trials.run(make, replace(plan, seconds=plan.seconds * factor))
+        assert not verdict.violated, f"{plan}: {verdict}"
+        assert summary["followed"], f"{plan}: the last events did not arrive"
+        if min(summary["operations"], summary["events"]) > OPERATIONS_MIN:
+            totals.add(plan, summary)
+            return
+    pytest.fail(f"{plan}: too few operations or events: {summary}")
 
 
 @pytest.mark.parametrize("mix", ["etcd", "kubernetes"])
