@@ -53,6 +53,12 @@ class Agent:
         assert self._process is not None
         return self._process.pid
 
+    def set_option(self, name: str, value: str | None) -> None:
+        """Set an option for the next start, or leave it out."""
+        self._options.pop(name, None)
+        if value is not None:
+            self._options[name] = value
+
     def start(self) -> None:
         """Start it, and wait until its node is there."""
         self.begin()

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 # Variables of client commands, which `decube up` ignores.
 CLIENT_VARIABLES: Final = {
     "DECUBE_ADDRESS": "the REST API that client commands call (`--address`)",
+    "DECUBE_ALLOWED_UNSAFE_SYSCTLS": "more sysctls for pods (`agent --allowed-unsafe-sysctls`)",
     "DECUBE_CACERT": "the CA that client commands trust (`--cacert`)",
     "DECUBE_CERT": "the certificate of client commands (`--cert`)",
     "DECUBE_CONFIG": "the configuration file of `decube up` and `decube config` (`--config`)",

@@ -55,6 +55,13 @@ def agent(
     static_pods: Annotated[
         Path, Parameter(help="A directory with pods that run here even without the server.")
     ] = Path("/etc/decube/static-pods"),
+    allowed_unsafe_sysctls: Annotated[
+        str,
+        Parameter(
+            env_var="DECUBE_ALLOWED_UNSAFE_SYSCTLS",
+            help="More sysctls that pods may set, such as `net.core.somaxconn,kernel.msg*`.",
+        ),
+    ] = "",
     node: Node = Node(),
 ) -> int:
     """Run the pods of this machine until SIGTERM or Ctrl-C. Containers continue.
@@ -91,6 +98,7 @@ def agent(
         cni=cni_dir,
         kubelet=kubelet_dir,
         static_pods=static_pods,
+        unsafe_sysctls=tuple(allowed_unsafe_sysctls.replace(",", " ").split()),
         health=_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
         heartbeats=os.environ.get("MUBE_API_SERVER", ""),
         heartbeat_s=parse_duration(os.environ.get("MUBELET_HEARTBEAT_INTERVAL") or "10s").seconds,

@@ -21,6 +21,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     cni: Path
     kubelet: Path
     static_pods: Path
+    unsafe_sysctls: tuple[str, ...]
     joined: Path | None
     health: tuple[str, int]
     heartbeats: str

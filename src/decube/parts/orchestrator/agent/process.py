@@ -31,6 +31,7 @@ from decube.parts.orchestrator.agent.network.setup import is_free
 from decube.parts.orchestrator.agent.pressure import evict_when_short
 from decube.parts.orchestrator.agent.references import References
 from decube.parts.orchestrator.agent.registration import Registration
+from decube.parts.orchestrator.agent.runtime.admission import Admission
 from decube.parts.orchestrator.agent.runtime.manifests import Manifests
 from decube.parts.orchestrator.agent.runtime.node import Node
 from decube.parts.orchestrator.agent.runtime.pods import Pods
@@ -100,10 +101,10 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         directory=options.data,
         csi=csi.volumes,
     )
-    pods = Pods(api, node)
     own = {"fieldSelector": f"metadata.name={options.name}"}
     nodes = SharedFollower(Follower(api, Resource("v1", "nodes"), own))
     registration = Registration(api, runtime, machine, nodes, clock)
+    pods = Pods(api, node, Admission(options.unsafe_sysctls, registration.allocatable))
     await _register(registration, manifests)
     cleaning = Cleaning(runtime, facts, clock)
     about = _about(options, version, access)

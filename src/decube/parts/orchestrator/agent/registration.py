@@ -67,6 +67,11 @@ class Registration:
         self._is_known = True
         return found
 
+    def allocatable(self) -> dict[str, str]:
+        """Return what pods can have, with the resources that others have added to the Node."""
+        seen = self._nodes.objects.get(("", self._machine.name), {})
+        return {**seen.get("status", {}).get("allocatable", {}), **self._machine.allocatable()}
+
     async def run(self, ready: Callable[[], None]) -> None:
         """Renew the lease and report changes until cancelled. Says when pods can come."""
         is_lost = False

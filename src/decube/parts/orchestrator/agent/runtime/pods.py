@@ -18,6 +18,7 @@ from decube.parts.orchestrator.resources.records import is_record
 if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes
     from decube.containers.types import ContainerState, PodState
+    from decube.parts.orchestrator.agent.runtime.admission import Admission, Refusal
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.resources.kinds import Object
 
@@ -30,8 +31,9 @@ _log = structlog.get_logger("decube.agent")
 class Pods:
     """Has a worker for each pod."""
 
-    def __init__(self, api: Kubernetes, node: Node) -> None:
+    def __init__(self, api: Kubernetes, node: Node, admission: Admission) -> None:
         self._node = node
+        self._admission = admission
         node.changed = self._wake
         self._followed = Follower(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
         self._is_complete = False
@@ -60,6 +62,10 @@ class Pods:
         found = self._followed.objects.values()
         return [pod for pod in found if not is_record(pod) and mirrored(pod) is None]
 
+    def _refusal_of(self, pod: Object) -> Refusal | None:
+        others = (worker.pod for worker in self._workers.values() if worker.has_room)
+        return self._admission.refusal_of(pod, others)
+
     def _wake(self, uid: str) -> None:
         if uid in self._workers:
             self._workers[uid].wake()
@@ -72,7 +78,7 @@ class Pods:
         if uid in self._workers:
             self._workers[uid].note(wanted)
         elif wanted is pod:
-            self._begin(uid, PodWorker(self._node, pod))
+            self._begin(uid, PodWorker(self._node, pod, self._refusal_of))
 
     def _note_gone(self) -> None:
         """Tell the workers of pods that nobody wants any more."""
@@ -100,7 +106,7 @@ class Pods:
         for uid, pod in static.pods.items():
             if uid not in self._workers and place_of(pod) not in taken:
                 taken.add(place_of(pod))
-                self._begin(uid, PodWorker(self._node, pod))
+                self._begin(uid, PodWorker(self._node, pod, self._refusal_of))
 
     async def _watch_static(self) -> None:
         """Notice changes of the directory."""
@@ -172,7 +178,7 @@ class Pods:
         metadata = {"namespace": namespace, "name": name, "uid": uid}
         spec = {"containers": [], "terminationGracePeriodSeconds": 0}
         pod = {"metadata": metadata, "spec": spec}
-        self._begin(uid, PodWorker(self._node, pod, is_gone=True))
+        self._begin(uid, PodWorker(self._node, pod, self._refusal_of, is_gone=True))
 
 
 def _states(pods: list[PodState], containers: list[ContainerState]) -> _States:

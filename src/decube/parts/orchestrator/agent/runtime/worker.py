@@ -13,14 +13,16 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.cancellation import is_being_cancelled
 from decube.kit.errors import DecubeError
+from decube.parts.orchestrator.agent.runtime.admission import is_scheduled
 from decube.parts.orchestrator.agent.runtime.ending import active_s_left, end, grace_s
-from decube.parts.orchestrator.agent.runtime.planning import plan
+from decube.parts.orchestrator.agent.runtime.planning import ENDED, plan
 from decube.parts.orchestrator.agent.runtime.starting import Blocked, Starter
 from decube.parts.orchestrator.agent.runtime.statuses import Seen, crash_loop, status_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
+    from decube.parts.orchestrator.agent.runtime.admission import Refusal
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.agent.runtime.planning import Step
     from decube.parts.orchestrator.agent.runtime.runs import Runs
@@ -39,7 +41,14 @@ _log = structlog.get_logger("decube.agent")
 class PodWorker:
     """The task of one pod. `pod` is its latest version; `is_gone` that the API has it no more."""
 
-    def __init__(self, node: Node, pod: Object, *, is_gone: bool = False) -> None:
+    def __init__(
+        self,
+        node: Node,
+        pod: Object,
+        refusal_of: Callable[[Object], Refusal | None],
+        *,
+        is_gone: bool = False,
+    ) -> None:
         self.pod = pod
         self.is_gone = is_gone
         self._node = node
@@ -49,6 +58,21 @@ class PodWorker:
         self._starter = Starter(node, self._waits)
         self._addresses: dict[str, list[str]] = {}
         self._retries = Backoff(_RETRIES)
+        self._refusal_of = refusal_of
+        self._refusal: Refusal | None = None
+        is_static = pod["metadata"]["uid"] in node.static.pods
+        self._is_admitted = is_static or "startTime" in pod.get("status", {})
+
+    @property
+    def has_room(self) -> bool:
+        """Whether the requests of the pod count on this node."""
+        if self.is_gone or self._refusal is not None or self._has_ended:
+            return False
+        return self._is_admitted or is_scheduled(self.pod)
+
+    @property
+    def _has_ended(self) -> bool:
+        return self.pod.get("status", {}).get("phase") in ENDED
 
     @property
     def is_ending(self) -> bool:
@@ -113,13 +137,12 @@ class PodWorker:
             self._waits.clear()  # No container starts again.
             await end(node, self.pod, runs, None if self.is_gone else self._report)
             return _OVER
+        if not await self._admit(runs):
+            return None
         if (left_s := active_s_left(self.pod, node.now())) is not None and left_s <= 0:
             status = {**self.pod["status"], "phase": "Failed", **_DEADLINE}
             self.pod = await node.write_status(self.pod, status)
-        if runs.pod is not None and (addresses := await self._addresses_in(runs)):
-            node.note_address(self.pod, addresses[0])
-        if runs.pod is not None:
-            await node.volumes.adopt(self.pod)
+        await self._adopt(runs)
         found = plan(self.pod, runs, node.probes.health, node.now_ns())
         for run in found.paused:
             self._waits[run.name] = crash_loop(run, self.pod)
@@ -138,6 +161,31 @@ class PodWorker:
             return 0.0
         await self._report(await node.runs_of(uid))
         return min(retry_s, found.again_s or retry_s)
+
+    async def _admit(self, runs: Runs) -> bool:
+        """Return whether the pod may run. Otherwise it fails, without states of containers."""
+        if self._is_admitted or runs.pods:
+            self._is_admitted = True
+            return True
+        if self._has_ended:
+            return False
+        if self._refusal is None:
+            self._refusal = self._refusal_of(self.pod)
+            if self._refusal is None:
+                self._is_admitted = True
+                return True
+            self._node.events.record(self.pod, *self._refusal, is_warning=True)
+        status = {**self.pod.get("status", {}), "phase": "Failed", **self._refusal._asdict()}
+        await self._node.write_status(self.pod, status)
+        return False
+
+    async def _adopt(self, runs: Runs) -> None:
+        """Take over the address and the volumes of a pod that runs."""
+        if runs.pod is None:
+            return
+        if addresses := await self._addresses_in(runs):
+            self._node.note_address(self.pod, addresses[0])
+        await self._node.volumes.adopt(self.pod)
 
     async def _do(self, steps: Sequence[Step], runs: Runs) -> float | None:
         """Do steps. If something is missing, return when to try it again."""

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.parts.orchestrator.resources.rules.core.values import SAFE_SYSCTLS_SINCE
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
@@ -21,20 +23,6 @@ _VOLUMES: Final = frozenset({
     "name", "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image",
     "persistentVolumeClaim", "projected", "secret",
 })  # fmt: skip
-_SYSCTLS_SINCE: Final = {
-    "kernel.shm_rmid_forced": 0,
-    "net.ipv4.ip_local_port_range": 0,
-    "net.ipv4.tcp_syncookies": 0,
-    "net.ipv4.ping_group_range": 0,
-    "net.ipv4.ip_unprivileged_port_start": 0,
-    "net.ipv4.ip_local_reserved_ports": 27,
-    "net.ipv4.tcp_keepalive_time": 29,
-    "net.ipv4.tcp_fin_timeout": 29,
-    "net.ipv4.tcp_keepalive_intvl": 29,
-    "net.ipv4.tcp_keepalive_probes": 29,
-    "net.ipv4.tcp_rmem": 32,
-    "net.ipv4.tcp_wmem": 32,
-}
 _SELINUX_TYPES_SINCE: Final = {
     "container_t": 0, "container_init_t": 0, "container_kvm_t": 0, "container_engine_t": 31
 }  # fmt: skip
@@ -204,7 +192,7 @@ def _seccomp(pod: _Pod) -> Iterator[Violation]:
 
 
 def _sysctls(pod: _Pod) -> Iterator[Violation]:
-    allowed = {name for name, since in _SYSCTLS_SINCE.items() if pod.version >= since}
+    allowed = {name for name, since in SAFE_SYSCTLS_SINCE.items() if pod.version >= since}
     names = [one["name"] for one in _at(pod.spec, "securityContext.sysctls") or ()]
     if found := [name for name in names if name not in allowed]:
         yield Violation("forbidden sysctls", ", ".join(found))
