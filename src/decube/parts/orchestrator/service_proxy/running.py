@@ -10,6 +10,7 @@ import structlog
 from decube.client.kubernetes.following import Change
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.service_proxy.health_checks import HealthChecks
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
 from decube.parts.orchestrator.service_proxy.programs import has_nftables, has_table
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceRules
@@ -40,6 +41,7 @@ class ServiceProxy:
         self._clock = clock
         self._wanted = Wanted(node)
         self._rules = KernelRules() if has_nftables() else UserspaceRules()
+        self._health = HealthChecks(self._wanted)
         self._has_news = asyncio.Event()
         self._followed = (
             (nodes, self._wanted.see_node),
@@ -60,6 +62,7 @@ class ServiceProxy:
                 tasks.create_task(self._apply(), name="applied-services")
         finally:
             self._rules.close()
+            self._health.close()
 
     async def _follow(
         self, follower: SharedFollower, see: Callable[[Iterable[Change]], None]
@@ -87,6 +90,7 @@ class ServiceProxy:
                 await delays.pause()
             else:
                 delays.reset()
+                await self._health.update()
 
     async def _check(self) -> None:
         """Replace the table at times, and soon after another program has removed it."""
@@ -94,6 +98,8 @@ class ServiceProxy:
         while True:
             await self._clock.sleep(_CHECK_S)
             checks += 1
+            if self._health.is_incomplete:
+                self._has_news.set()
             if isinstance(self._rules, UserspaceRules):
                 self._has_news.set()  # A port may be free now.
                 continue

@@ -27,6 +27,8 @@ class Wanted:
         self.frontends: dict[str, Frontend] = {}
         self.local: Counter[str] = Counter()
         """The addresses of this node's endpoints, and how many Services have each."""
+        self.health_ports: dict[Key, int] = {}
+        """The `healthCheckNodePort` of the Services that have one."""
         self._local: dict[Key, set[str]] = {}
         self._services: dict[Key, Object] = {}
         self._slices = SlicesOfServices()
@@ -44,6 +46,9 @@ class Wanted:
                 self._services.pop(key, None)
             else:
                 self._services[key] = service
+            self.health_ports.pop(key, None)
+            if service is not None and (port := service["spec"].get("healthCheckNodePort")):
+                self.health_ports[key] = port
             self._outdated[key] = None
 
     def see_slices(self, changes: Iterable[Change]) -> None:
@@ -74,6 +79,18 @@ class Wanted:
             if node != self.node:
                 self.node = node
                 self._outdated.update(dict.fromkeys(self._services))
+
+    def ready_here(self, key: Key) -> int:
+        """Return the number of ready endpoints that a Service has on this node."""
+        return len(
+            {
+                one["addresses"][0]
+                for part in self._slices.of(key)
+                for one in part.get("endpoints") or ()
+                if one.get("nodeName") == self.node.name
+                and (one.get("conditions") or {}).get("ready") is not False
+            }
+        )
 
     @property
     def is_outdated(self) -> bool:

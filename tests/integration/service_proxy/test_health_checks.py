@@ -1,0 +1,80 @@
+"""Balancers learn at the `healthCheckNodePort` whether a node has endpoints."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from tests.support.loopback_only import LoopbackOnly
+from tests.support.orchestrator import Orchestrator
+from tests.support.services import endpoint, node, service, slice_of
+from tests.support.waiting import WAIT_S_MAX
+
+from decube.client.kubernetes.following import Follower
+from decube.client.kubernetes.kubeconfig import read_access
+from decube.client.kubernetes.objects import Kubernetes, Resource
+from decube.client.kubernetes.sharing import SharedFollower
+from decube.kit.clock import SystemClock
+from decube.parts.orchestrator.service_proxy.running import ServiceProxy
+from decube.parts.orchestrator.services import ServiceObjects
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+NODES = Resource("v1", "nodes")
+SERVICES = Resource("v1", "services")
+SLICES = Resource("discovery.k8s.io/v1", "endpointslices")
+
+
+async def answer_at(port: int) -> tuple[int, int] | None:
+    """Return the status and the number of endpoints, None if the port is closed."""
+    with suppress(ConnectionError):
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"GET /healthz HTTP/1.1\r\nhost: node\r\n\r\n")
+        try:
+            head, _, body = (await reader.read()).partition(b"\r\n\r\n")
+        finally:
+            writer.close()
+        if head:
+            return int(head.split()[1]), json.loads(body)["localEndpoints"]
+    return None
+
+
+async def wait_for(port: int, expected: tuple[int, int] | None) -> None:
+    async with asyncio.timeout(WAIT_S_MAX):
+        while await answer_at(port) != expected:  # noqa: ASYNC110 - the port has no event
+            await asyncio.sleep(0.02)
+
+
+async def check(api: Kubernetes) -> None:
+    await api.call("POST", NODES.path(), node("one", "127.0.0.1", "10.244.1.0/24"))
+    item = service()
+    item["spec"] |= {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
+    port = (await api.call("POST", SERVICES.path("default"), item))["spec"]["healthCheckNodePort"]
+    ending = {**endpoint("10.244.1.3", "one"), "conditions": {"ready": False, "terminating": True}}
+    part = slice_of("web", endpoint("10.244.2.2", "two"), ending)
+    await api.call("POST", SLICES.path("default"), part)
+    objects, nodes = ServiceObjects(api), SharedFollower(Follower(api, NODES))
+    running = ServiceProxy(nodes, objects, "one", SystemClock())
+    proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
+    try:
+        await wait_for(port, (503, 0))
+        part["endpoints"].append(endpoint("10.244.1.2", "one"))
+        await api.call("PUT", SLICES.path("default", "web-a"), part)
+        await wait_for(port, (200, 1))
+        await api.call("DELETE", SERVICES.path("default", "web"))
+        await wait_for(port, None)
+    finally:
+        proxy.cancel()
+        await asyncio.wait([proxy])
+        api.close()
+
+
+def test_the_port_follows_the_endpoints_of_its_node(tmp_path: Path) -> None:
+    network = LoopbackOnly()
+    with network.entered(), Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        asyncio.run(check(Kubernetes(read_access(server.kubeconfig))))
+    network.close()
