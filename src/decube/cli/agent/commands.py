@@ -15,7 +15,6 @@ from decube.cli.output import print_line, print_object
 from decube.cli.program_log import log_to_stderr
 from decube.cli.table import print_table
 from decube.containers.types import CONTAINERD
-from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
 
@@ -73,6 +72,7 @@ def agent(
     """
     import_structlog()
     from decube.client.kubernetes.kubeconfig import read_access
+    from decube.parts.orchestrator.agent.health import heartbeat_s_of, reported_of
     from decube.parts.orchestrator.agent.joining import join
     from decube.parts.orchestrator.agent.machine import own_address, own_name
     from decube.parts.orchestrator.agent.options import Options
@@ -101,7 +101,8 @@ def agent(
         unsafe_sysctls=tuple(allowed_unsafe_sysctls.replace(",", " ").split()),
         health=_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
         heartbeats=os.environ.get("MUBE_API_SERVER", ""),
-        heartbeat_s=parse_duration(os.environ.get("MUBELET_HEARTBEAT_INTERVAL") or "10s").seconds,
+        heartbeat_s=heartbeat_s_of(os.environ),
+        reported=reported_of(os.environ),
         joined=file if file == data_dir / "kubeconfig" else None,
     )
 

@@ -15,16 +15,42 @@ import structlog
 
 from decube.client.http_client import HttpClient, Request
 from decube.client.rest import RestClient
+from decube.kit.durations import parse_duration
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.kit.clock import Clock
 
 _HEAD_S_MAX: Final = 5.0
 _HEAD_BYTES_MAX: Final = 16 * 1024
 _TIMEOUT_S: Final = 5.0
+_INTERVAL_S: Final = 10.0
 _HEARTBEAT: Final = "/api/v1/nodes/heartbeat"
 _log = structlog.get_logger("decube.agent")
+
+
+def heartbeat_s_of(variables: Mapping[str, str]) -> float:
+    """Return the interval of heartbeats. As in Mube, a wrong value means the default."""
+    try:
+        seconds = parse_duration(variables.get("MUBELET_HEARTBEAT_INTERVAL", "")).seconds
+    except ValueError:
+        return _INTERVAL_S
+    return seconds if seconds > 0 else _INTERVAL_S
+
+
+def reported_of(variables: Mapping[str, str]) -> dict[str, str | int]:
+    """Return the fields of the status that Mube's variables replace. Wrong values are ignored."""
+    found: dict[str, str | int] = {
+        name: text
+        for name in ("runtime", "version")
+        if (text := variables.get(f"MUBELET_{name.upper()}"))
+    }
+    with suppress(ValueError):
+        if (capacity := int(variables.get("MUBELET_CAPACITY", ""))) > 0:
+            found["capacity"] = capacity
+    return found
 
 
 async def serve_health(address: tuple[str, int], status: dict[str, Any]) -> None:

@@ -10,7 +10,8 @@ import msgspec
 class Options(msgspec.Struct, frozen=True, kw_only=True):
     """How an agent runs. `joined` is the file with its own certificate, if it has one.
 
-    `heartbeats` is a server with Mube's interface that wants to know this node.
+    `heartbeats` is a server with Mube's interface that wants to know this node. `reported`
+    replaces fields of what that interface says about the node.
     """
 
     name: str
@@ -26,3 +27,4 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     health: tuple[str, int]
     heartbeats: str
     heartbeat_s: float
+    reported: dict[str, str | int]

@@ -185,4 +185,5 @@ def _about(options: Options, version: str, access: Access) -> dict[str, Any]:
         "version": SERVED,
         "capacity": PODS_MAX,
         "apiServer": options.heartbeats or access.destination.address,
+        **options.reported,
     }
