@@ -27,18 +27,20 @@ second by second and runs every timer that is due. Each quarter of an hour has r
 {PATCHES_OF_A_STEP} pods change, one is replaced, and a key is written. Each hour, all streams are
 cut. The state of the server arrives every 15 seconds of this clock, as a copy of the last real one.
 One tab stays on the overview, and another opens the next view each quarter of an hour. Growth is
-that of {HOURS} hours after {WARM_HOURS} hours of warming up, and includes code that the browser
-compiles late. The browser's memory outside the page is not counted. The server's clock is real, so
-the session does not end."""
+that of {HOURS} hours after {WARM_HOURS} hours of warming up, which also fills the page's cache of
+lists. It includes code that the browser compiles late, but not the browser's memory outside the
+page. The server's clock is real, so the session does not end."""
 _PODS: Final = "/kubernetes/api/v1/namespaces/default/pods"
 _KEY: Final = "/api/v1/key?key=day"
+_LISTS_KEPT: Final = 20
+_SELECTED: Final = "kubernetes/core/pods?labels=app%3Dweb-2,other!%3D{step}"
 _VIEWS: Final = (
     "kubernetes/core/pods",
     "kubernetes/apps/deployments/default/web-0",
     "kubernetes/apps/deployments/default/web-1?tab=yaml",
     "kubernetes/core/nodes/-/simulated-0",
     "kubernetes/core/events",
-    "kubernetes/core/pods?labels=app%3Dweb-2,other!%3D{step}",
+    _SELECTED,
     "kinds",
     "keys",
     "keys/day",
@@ -125,16 +127,21 @@ def use_of(page: Page) -> Use:
 
 def live_a_day(
     browser: Browser, address: str, sign_in: Callable[[Page], None], hours: int = HOURS
-) -> dict[str, tuple[Use, Use]]:
-    """Return the use of each tab before and after these hours, by the tab's description."""
+) -> dict[str, tuple[Use, ...]]:
+    """Return the use of each tab before, halfway through and after these hours."""
     staying, moving = tabs = browser.new_page(), browser.new_page()
     for tab in tabs:
         tab.add_init_script(_CLOCK)
         sign_in(tab)
     call = partial(_call, address, staying.evaluate("sessionStorage.getItem('decube.token')"))
     call("PUT", _KEY, {"value": ""})
+    # The page keeps its latest lists, and their limited number would take days to reach.
+    for number in range(_LISTS_KEPT):
+        _open(moving, _SELECTED.format(step=f"warm-{number}"))
+        _skip((moving,), 5, is_cut=False)
     uses: list[list[Use]] = []
-    for steps in (range(-WARM_HOURS * STEPS_OF_AN_HOUR, 0), range(hours * STEPS_OF_AN_HOUR)):
+    half = hours * STEPS_OF_AN_HOUR // 2
+    for steps in (range(-WARM_HOURS * STEPS_OF_AN_HOUR, 0), range(half), range(half, 2 * half)):
         for step in steps:
             _open(moving, _VIEWS[step % len(_VIEWS)].format(step=abs(step)))
             _change(call, step)
@@ -146,7 +153,7 @@ def live_a_day(
     for tab in tabs:
         tab.close()
     names = ("on the overview", "moving between views")
-    return dict(zip(names, zip(uses[0], uses[1], strict=True), strict=True))
+    return dict(zip(names, zip(*uses, strict=True), strict=True))
 
 
 def _open(tab: Page, view: str) -> None:

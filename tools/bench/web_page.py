@@ -162,14 +162,15 @@ def day_lines(bench: Bench, chromium: str) -> list[str]:
             tabs = web_day.live_a_day(browser, address, lambda tab: sign_in(tab, address), hours)
             browser.close()
     lines = []
-    for name, (before, after) in tabs.items():
+    for name, (before, halfway, after) in tabs.items():
         has_grown = (
             after.heap_mb - before.heap_mb > GROWTH_MB_MAX
             or after.nodes - before.nodes > GROWTH_NODES_MAX
             or after.listeners - before.listeners > GROWTH_LISTENERS_MAX
         )
         lines.append(
-            f"- {hours} simulated hours {name}: {before.heap_mb:.1f} to {after.heap_mb:.1f} MB, "
+            f"- {hours} simulated hours {name}: {before.heap_mb:.1f} to {after.heap_mb:.1f} MB "
+            f"({halfway.heap_mb:.1f} halfway), "
             f"{before.nodes} to {after.nodes} DOM nodes, {before.listeners} to {after.listeners} "
             f"listeners (target: at most {GROWTH_MB_MAX:g} MB, {GROWTH_NODES_MAX} nodes and "
             f"{GROWTH_LISTENERS_MAX} listeners more: {MISSED if has_grown else MET})"

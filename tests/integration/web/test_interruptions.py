@@ -185,7 +185,6 @@ def test_a_selector_survives_changes_and_mistakes(
 def test_a_restart_of_the_server_needs_no_reload(
     server: Orchestrator, page: Page, name: str
 ) -> None:
-    """The error stayed until the next change of the list."""
     go(page, CONFIG_MAPS)
     page.get_by_role("link", name="first").wait_for()
     server.kill()
