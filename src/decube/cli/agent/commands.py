@@ -26,6 +26,19 @@ LogDirectory = Annotated[Path, Parameter(help="The directory for the logs of con
 NetworkDirectory = Annotated[
     Path, Parameter(help="The directory of the runtime's network configuration.")
 ]
+KubeletDirectory = Annotated[
+    Path, Parameter(help="The directory that CSI drivers know as kubelet's.")
+]
+StaticDirectory = Annotated[
+    Path, Parameter(help="A directory with pods that run here even without the server.")
+]
+Sysctls = Annotated[
+    str,
+    Parameter(
+        env_var="DECUBE_ALLOWED_UNSAFE_SYSCTLS",
+        help="More sysctls that pods may set, such as `net.core.somaxconn,kernel.msg*`.",
+    ),
+]
 _DATA, _LOGS = Path("/var/lib/decube/agent"), Path("/var/log/pods")
 _NETWORK = Path("/etc/cni/net.d")
 app = App(name="agent", help="Run pods as containers on this machine.", version_flags=[])
@@ -48,19 +61,9 @@ def agent(
     data_dir: DataDirectory = _DATA,
     log_dir: LogDirectory = _LOGS,
     cni_dir: NetworkDirectory = _NETWORK,
-    kubelet_dir: Annotated[
-        Path, Parameter(help="The directory that CSI drivers know as kubelet's.")
-    ] = Path("/var/lib/kubelet"),
-    static_pods: Annotated[
-        Path, Parameter(help="A directory with pods that run here even without the server.")
-    ] = Path("/etc/decube/static-pods"),
-    allowed_unsafe_sysctls: Annotated[
-        str,
-        Parameter(
-            env_var="DECUBE_ALLOWED_UNSAFE_SYSCTLS",
-            help="More sysctls that pods may set, such as `net.core.somaxconn,kernel.msg*`.",
-        ),
-    ] = "",
+    kubelet_dir: KubeletDirectory = Path("/var/lib/kubelet"),
+    static_pods: StaticDirectory = Path("/etc/decube/static-pods"),
+    allowed_unsafe_sysctls: Sysctls = "",
     node: Node = Node(),
 ) -> int:
     """Run the pods of this machine until SIGTERM or Ctrl-C. Containers continue.
