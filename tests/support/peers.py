@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -21,6 +22,21 @@ def peer(name: str) -> str:
     if not program.exists():
         pytest.skip(f"{name} 3.7.1 is not built: it needs Go, then `make peers`")
     return str(program)
+
+
+def build_copier(directory: Path) -> Path:
+    """Build a static controller with client-go's informers, events and leader election."""
+    if shutil.which("go") is None:
+        pytest.skip("Go is not installed")
+    program = directory / "copier"
+    subprocess.run(
+        ["go", "build", "-o", program, "."],
+        cwd=PEERS.parent / "copier",
+        env={**os.environ, "CGO_ENABLED": "0"},
+        check=True,
+        timeout=1200,
+    )
+    return program
 
 
 def installed(name: str) -> Path:

@@ -5,7 +5,6 @@ They run in a network without a way out, because some look for updates.
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
@@ -13,15 +12,13 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.loopback_only import LoopbackOnly
 from tests.support.orchestrator import PROGRAMS, Orchestrator
-from tests.support.peers import PEERS
+from tests.support.peers import build_copier
 from tests.support.terminal import terminal
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
-
-SOURCE = PEERS.parent / "copier"
 
 
 @pytest.fixture(scope="module")
@@ -52,12 +49,7 @@ def test_k9s_follows_pods(server: Orchestrator, tmp_path: Path) -> None:
 
 @pytest.fixture(scope="module")
 def copier(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build a controller with client-go's informers, work queue, events and leader election."""
-    if shutil.which("go") is None:
-        pytest.skip("Go is not installed")
-    program = tmp_path_factory.mktemp("copier") / "copier"
-    subprocess.run(["go", "build", "-o", program, "."], cwd=SOURCE, check=True, timeout=1200)
-    return program
+    return build_copier(tmp_path_factory.mktemp("copier"))
 
 
 @pytest.mark.slow
