@@ -32,3 +32,11 @@ def import_structlog() -> None:
     """Import structlog without what it uses if it can, which is most of its memory and time."""
     with absent("rich"), absent("greenlet"):
         import structlog  # noqa: F401, PLC0415
+
+
+def import_dnspython() -> None:
+    """Import dnspython's client without DNS over HTTPS, which takes 5 MB if httpx is installed."""
+    from dns import _features  # noqa: PLC0415 - it has no public switch
+
+    _features.force("doh", enabled=False)
+    import dns.asyncquery  # noqa: F401, PLC0415

@@ -16,6 +16,7 @@ from decube.containers.client import ContainerRuntime
 from decube.containers.own_containerd import OwnContainerd
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
+from decube.kit.imports import import_dnspython
 from decube.kit.memory import settle, share_one_heap
 from decube.kit.reserved_directories import reserved
 from decube.kit.supervision import run_supervised
@@ -69,6 +70,7 @@ def run(access: Access, options: Options, ready: Callable[[], None]) -> int:
     # Each decoded object has hundreds of parts, so the usual 700 would mean one for each object.
     gc.set_threshold(*GARBAGE)
     share_one_heap()
+    import_dnspython()
     with reserved(options.data, "an agent"):
         run_until_signal(_run(access, options, ready))
     return 0
