@@ -30,7 +30,7 @@ An agent with containerd 1.6 and its server on one machine. Images are present. 
 runtime alone start a pod and its container in the same way."""
 PODS: Final = 50
 STARTS: Final = 20
-MEMORY_MIB_MAX: Final = 80
+MEMORY_MB_MAX: Final = 80
 LATER_MS_MAX: Final = 60
 
 
@@ -49,10 +49,10 @@ async def bare_ms(containerd: Containerd) -> float:
     return statistics.median(found)
 
 
-def memory_mib(pid: int) -> float:
+def memory_mb(pid: int) -> float:
     """Return the resident memory of a process."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    return int(next(line for line in lines if line.startswith("VmRSS")).split()[1]) / 1024
+    return int(next(line for line in lines if line.startswith("VmRSS")).split()[1]) * 1024 / 1e6
 
 
 def measure(bench: Bench) -> Section:
@@ -82,15 +82,15 @@ def measure(bench: Bench) -> Section:
         for number in range(bench.sized(PODS)):
             own.run_pod(f"web-{number}")
         own.kubectl("wait", "--for=condition=Ready", "pod", "--all", "--timeout=55s")
-        used_mib = memory_mib(agent.pid)
+        used_mb = memory_mb(agent.pid)
         agent.stop()
     verdicts = [
         MET if is_met else MISSED
-        for is_met in (used_mib <= MEMORY_MIB_MAX, found_ms - alone_ms <= LATER_MS_MAX)
+        for is_met in (used_mb <= MEMORY_MB_MAX, found_ms - alone_ms <= LATER_MS_MAX)
     ]
     memory = (
-        f"- memory of the agent with {bench.sized(PODS)} pods: {used_mib:.0f} MiB "
-        f"(target: {MEMORY_MIB_MAX} MiB: {verdicts[0]})"
+        f"- memory of the agent with {bench.sized(PODS)} pods: {used_mb:.0f} MB "
+        f"(target: {MEMORY_MB_MAX} MB: {verdicts[0]})"
     )
     latency = (
         f"- from the request for a pod to Running: {found_ms:.0f} ms, and the runtime alone "
