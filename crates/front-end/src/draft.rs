@@ -14,7 +14,7 @@ use decube_key_value::Write;
 use crate::error::Error;
 use crate::keys::{Order, Span};
 use crate::leases::{LeaseChanges, Leases};
-use crate::selection::select;
+use crate::selection::{records_needed, select};
 use crate::snapshot::{Snapshot, Storage};
 use crate::values::{self, Event, Head};
 
@@ -145,9 +145,8 @@ impl Draft {
         }
         let mut records = self.live_in(span).await?;
         let count = records.len();
-        if request.count_only {
-            records.clear();
-        }
+        // Only these are sorted, if the request has a target without an order.
+        records.truncate(records_needed(request));
         Ok(select(request, records, count, current))
     }
 

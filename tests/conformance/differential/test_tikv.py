@@ -33,7 +33,8 @@ def check(seed: int, directory: Path) -> None:
 
 
 def test_random_operations_get_the_answers_of_a_real_etcd(tmp_path: Path) -> None:
-    check(0, tmp_path)
+    """With this seed, a transaction sorted more keys than etcd after a write of its own."""
+    check(49, tmp_path)
 
 
 @pytest.mark.slow
