@@ -55,6 +55,7 @@ SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "watches": watching.measure,
     "scale": scale.measure,
     "disk": disk.measure,
+    "large": disk.measure_large,
     "idle": idle.measure,
     "start": start.measure,
     "leases": leases.measure,

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from tools.bench import processes
-from tools.bench.figures import Bench, Figure, Row, Sample, Section, median
+from tools.bench.figures import MET, MISSED, Bench, Figure, Row, Sample, Section, median
 from tools.bench.programs import kubeload, sample
 
 if TYPE_CHECKING:
@@ -18,6 +18,11 @@ ABOUT: Final = """\
 heap, including the system's cache of their files. Puts, reads and lists of 500 go to random
 objects. In the last rows 100,000 objects fit into memory, and the peer is DeCube with the engine
 `log`."""
+ABOUT_LARGE: Final = """\
+The engine `disk` gets 2,500,000 objects of 70 + 4,000 bytes, the size of a pod. From its first
+start the server may use 1 GB, including the system's cache of its files."""
+LARGE_OBJECTS, LARGE_VALUE_BYTES, LARGE_MIB = 2_500_000, 4_000, 953
+START_SECONDS_TARGET: Final = 10
 OBJECTS: Final = 5_000_000
 FITTING: Final = 100_000
 MIB: Final = 1 << 20
@@ -142,3 +147,36 @@ def measure(bench: Bench) -> Section:
     larger_than_memory(bench, section)
     within_memory(bench, section)
     return section
+
+
+def measure_large(bench: Bench) -> Section:
+    """Measure ten gigabytes in one; it needs root and version 1 of control groups."""
+    objects, group = bench.sized(LARGE_OBJECTS), Group("large")
+    flags = {"objects": objects, "value_bytes": LARGE_VALUE_BYTES}
+    settings = {"DECUBE_STORE_ENGINE": "disk", "DECUBE_ETCD_QUOTA_BACKEND_BYTES": str(20 << 30)}
+    with ExitStack() as stack:
+        stack.callback(group.remove)
+        group.limit(LARGE_MIB)
+        server = stack.enter_context(
+            processes.decube(bench.directory / "large", DECUBE_SNAPSHOT_ENABLED="false", **settings)
+        )
+        server.process.ready_seconds_max = START_SECONDS_MAX
+        server.process.command = [*group.prefix(), *server.process.command]
+        server.restart(kill=False)
+        kubeload(server, "fill", clients=32, **flags)
+        rates = {
+            load: kubeload(server, load, operations=50_000, **flags)[load]["rate"]
+            for load in ("get", "update")
+        }
+        peak_mb = server.peak_memory_bytes() / 1e6
+        starts_s = [server.restart(kill=kill) for kill in (True, False)]
+    verdict = MET if max(starts_s) < START_SECONDS_TARGET else MISSED
+    lines = [
+        f"- the most resident memory: {peak_mb:,.0f} MB",
+        f"- random objects: {rates['get']:,.0f} reads and {rates['update']:,.0f} puts in a second",
+        (
+            f"- start after `kill -9`: {starts_s[0]:.1f} s, after a clean stop: {starts_s[1]:.1f} s"
+            f" (target: less than {START_SECONDS_TARGET} s: {verdict})"
+        ),
+    ]
+    return Section("Ten gigabytes in one", ABOUT_LARGE, lines=lines)

@@ -62,6 +62,7 @@ func parse(arguments []string) (*settings, error) {
 	flags.IntVar(&s.connections, "connections", 50, "connections")
 	flags.IntVar(&s.clients, "clients", 300, "concurrent operations")
 	flags.IntVar(&s.objects, "objects", 50_000, "number of objects")
+	flags.IntVar(&valueBytes, "value-bytes", 512, "length of each value")
 	flags.IntVar(&s.first, "first", 0, "fill: number of existing objects")
 	flags.IntVar(&s.operations, "operations", 50_000, "operations, in loads without one per object")
 	flags.IntVar(&s.lists, "lists", 1_000, "transactions: lists")

@@ -12,13 +12,15 @@ import (
 )
 
 const (
-	prefix     = "/registry/pods/"
-	keyBytes   = 70
-	valueBytes = 512
-	dialTime   = 20 * time.Second
+	prefix   = "/registry/pods/"
+	keyBytes = 70
+	dialTime = 20 * time.Second
 	// A list of all objects is longer than the client's default limit.
 	answerBytesMax = 1 << 31
 )
+
+// valueBytes is the length of all values, which a flag sets.
+var valueBytes int
 
 // objectKey returns the key of an object. Like a pod, it has one of 1,000 namespaces.
 func objectKey(n int) string {
