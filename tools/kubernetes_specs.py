@@ -118,6 +118,7 @@ def main() -> int:
     options = _options()
     if _INSIDE not in os.environ:
         _start_in_own_network()
+    options.directory = options.directory.absolute()  # ginkgo changes the directory
     options.directory.mkdir(parents=True, exist_ok=True)
     found: dict[str, list[list[Outcome]]] = {}
     for name in options.clusters:
