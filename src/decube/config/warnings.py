@@ -76,7 +76,7 @@ def _exposed(settings: Settings, *, is_access_controlled: bool) -> Iterator[Warn
     """Find listeners that other machines reach, and that do not check their clients."""
     unchecked, unencrypted = {}, {}
     for name, (key, address) in wanted_addresses(settings).items():
-        if name == "peer" or (name == "etcd" and secures_members(settings)):
+        if name in ("peer", "kubernetes") or (name == "etcd" and secures_members(settings)):
             continue  # they authenticate all clients
         tls = tls_of(settings, name)
         if address.is_loopback:

@@ -43,6 +43,7 @@ def test_the_example_of_earlier_versions_causes_warnings() -> None:
         ({"api.rest.address": ":8080", "api.rest.enabled": "false"}, "no effect"),
         ({"node.listen_address": ":2379", **TLS}, "without authentication: node.listen_address"),
         ({"node.listen_address": ":2379", "security.ca_file": "c", **TLS}, ""),
+        ({"orchestrator.enabled": "true", "orchestrator.address": ":6443"}, ""),
         ({"api.rest.cors_origins": "*"}, "every web page"),
         (
             {"store.backend": "tikv", "store.endpoints": "10.0.0.1:2379"},
