@@ -108,9 +108,11 @@ async def test_a_row_is_numbered_and_read(db: Database) -> None:
     assert await db.get(User, 3) is None
 
 
-async def test_any_text_is_stored_and_found_in_every_field(db: Database) -> None:
-    await db.insert_many(everything(text, text) for text in HOSTILE)
-    for text in HOSTILE:
+async def test_any_text_is_stored_and_found_in_every_field(db: Database, backend: str) -> None:
+    # The key of an index has the text twice, and TiKV's keys have at most 4,000 bytes.
+    texts = [text[:1900] for text in HOSTILE] if backend == "remote-tikv" else HOSTILE
+    await db.insert_many(everything(text, text) for text in texts)
+    for text in texts:
         row = everything(text, text)
         assert await db.get(Everything, text) == row
         for condition in (
