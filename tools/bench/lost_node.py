@@ -52,6 +52,7 @@ async def _seconds_until_elsewhere(kubeconfig: Path, lost: str) -> float:
 def measure_lost_node(directory: Path) -> str:
     """Return the line of the report."""
     names, limit = ("one", "two", "three"), f"{TIMEOUT_S}s"
+    directory.mkdir(parents=True)
     with cluster_of_machines(directory, names, DECUBE_ORCHESTRATOR_NODE_TIMEOUT=limit) as cluster:
         create(cluster, deployment("web", REPLICAS, "sleep 10000", tolerations=LEAVES_AT_ONCE))
         lost, name = cluster.agents[-1], names[-1]

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from tools.bench.processes import Server
 
 ABOUT: Final = """\
-The load of the previous section on `store.backend: tikv`. The cluster is the stand-in of the tests,
+Kubernetes' load, as above, on `store.backend: tikv`. The cluster is the stand-in of the tests,
 which keeps its data in memory. Its processor time is not included, and the rates are those of the
 stand-in: only the processor time of DeCube is comparable."""
 CPU_TARGET: Final = 1.0
