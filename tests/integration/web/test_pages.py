@@ -349,6 +349,15 @@ def test_a_restore_names_what_is_lost(server: Orchestrator, page: Page) -> None:
     assert "late" not in found.stdout
 
 
+def test_a_deleted_snapshot_leaves_an_open_list(server: Orchestrator, page: Page) -> None:
+    assert cli_of(server)("snapshots", "create", "doomed").returncode == 0
+    open_view(page, "Snapshots")
+    row = page.get_by_role("row").filter(has_text="doomed")
+    row.wait_for()
+    assert cli_of(server)("snapshots", "delete", "doomed", "--yes").returncode == 0
+    row.wait_for(state="detached")
+
+
 def test_a_terminal_shows_the_same_overview(server: Orchestrator) -> None:
     lines = cli_of(server)("top").stdout.splitlines()
     assert lines[0].endswith(": healthy")

@@ -60,6 +60,9 @@ class SnapshotMetrics:
             ["result"],
             registry=registry,
         )
+        self._deletions = Counter(
+            "decube_snapshot_deletions", "Snapshots that users deleted", registry=registry
+        )
         for result in ("completed", "failed"):
             self._restores.labels(result)
 
@@ -75,6 +78,10 @@ class SnapshotMetrics:
     def listed(self, manifests: Sequence[Manifest]) -> None:
         """Record the size of all snapshots."""
         self._all.set(sum(manifest.stored_bytes for manifest in manifests))
+
+    def deleted(self) -> None:
+        """Count a snapshot that a user deleted."""
+        self._deletions.inc()
 
     def failed(self) -> None:
         """Count a failed attempt."""

@@ -192,7 +192,10 @@ class Snapshots:
         if self._whole_reads.is_packing(snapshot_id):
             raise Conflict(f"snapshot {snapshot_id} is in use (downloading): try again later")
         forgotten = self._activities.forget(snapshot_id)
-        return await self.index.delete(snapshot_id) or forgotten
+        existed = await self.index.delete(snapshot_id) or forgotten
+        if existed:
+            self.metrics.deleted()
+        return existed
 
     async def verify(self, snapshot_id: str) -> SnapshotVerification:
         """Read a whole snapshot and check every hash. Raises `NotFound` and `Exhausted`."""

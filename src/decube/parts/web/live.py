@@ -32,7 +32,11 @@ _SILENCE_S_MAX: Final = 15.0
 _TOGETHER_S: Final = 0.05
 _AGAIN_S: Final = 1.0
 _REQUESTS: Final = "decube_http_requests_total"
-_OF_SNAPSHOTS: Final = ("decube_snapshots_total", "decube_snapshots_size_bytes")
+_OF_SNAPSHOTS: Final = (
+    "decube_snapshots_total",
+    "decube_snapshots_size_bytes",
+    "decube_snapshot_deletions_total",
+)
 
 
 class ServerState(msgspec.Struct, frozen=True, kw_only=True):
