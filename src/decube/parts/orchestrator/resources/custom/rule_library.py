@@ -14,6 +14,7 @@ from urllib.parse import parse_qs, quote, urlsplit
 from cel_expr_python import cel
 
 from decube.parts.orchestrator.resources import formats
+from decube.parts.orchestrator.resources.custom.value_formats import readable_by
 from decube.parts.orchestrator.schema.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -64,7 +65,7 @@ def functions() -> Iterator[cel.FunctionDecl]:
         ("cidr", "isCIDR", _cidr),
     ):
         yield function(name, MAP, reader, TEXT, is_member=False)
-        yield function(test, BOOL, _reads(reader), TEXT, is_member=False)
+        yield function(test, BOOL, readable_by(reader), TEXT, is_member=False)
     for name in _FORMATS:
         yield function(f"format.{name}", MAP, _constant({"format": name}), is_member=False)
     yield function(
@@ -78,17 +79,6 @@ def functions() -> Iterator[cel.FunctionDecl]:
 
 def _constant(value: Value) -> Callable[[], Value]:
     return lambda: value
-
-
-def _reads(reader: Callable[[str], object]) -> Callable[[str], bool]:
-    def check(text: str) -> bool:
-        try:
-            reader(text)
-        except ValueError:
-            return False
-        return True
-
-    return check
 
 
 def _quantity(text: str) -> Value:

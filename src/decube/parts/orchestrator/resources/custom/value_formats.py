@@ -40,7 +40,7 @@ def _uuid(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Check:
     return _pattern(f"[0-9a-f]{{8}}-?{four}-?{rest}-?[0-9a-f]{{12}}")
 
 
-def _read(reader: Callable[[str], object]) -> Callable[[str], bool]:
+def readable_by(reader: Callable[[str], object]) -> Callable[[str], bool]:
     """Return the check that a text can be read."""
 
     def check(text: str) -> bool:
@@ -54,7 +54,7 @@ def _read(reader: Callable[[str], object]) -> Callable[[str], bool]:
 
 
 def _moment(text: str) -> bool:
-    return bool(_TIME.fullmatch(text)) and _read(datetime.fromisoformat)(text.upper())
+    return bool(_TIME.fullmatch(text)) and readable_by(datetime.fromisoformat)(text.upper())
 
 
 def _hostname(text: str) -> bool:
@@ -78,23 +78,23 @@ def _base64(text: str) -> bool:
 
 
 FORMATS: Final[dict[str, Check]] = {
-    "byte": _read(_base64),
-    "cidr": lambda text: "/" in text and _read(ip_interface)(text),
-    "date": _read(date.fromisoformat),
+    "byte": readable_by(_base64),
+    "cidr": lambda text: "/" in text and readable_by(ip_interface)(text),
+    "date": readable_by(date.fromisoformat),
     "datetime": _moment,
     "duration": _DURATION.fullmatch,
     "email": lambda text: "@" in parseaddr(text)[1],
     "hexcolor": _pattern(r"#?(?:[0-9a-f]{3}|[0-9a-f]{6})"),
     "hostname": _hostname,
-    "ipv4": _read(IPv4Address),
-    "ipv6": _read(IPv6Address),
+    "ipv4": readable_by(IPv4Address),
+    "ipv6": readable_by(IPv6Address),
     "k8slongname": lambda text: not formats.subdomain(text),
     "k8sshortname": lambda text: not formats.dns_label(text),
     "mac": _pattern(
         r"[0-9a-f]{2}(?:([:-])[0-9a-f]{2}(?:\1[0-9a-f]{2}){4}(?:(?:\1[0-9a-f]{2}){2})?)"
     ),
     "password": lambda _: True,
-    "uri": _read(_uri),
+    "uri": readable_by(_uri),
     "uuid": _uuid(),
     "uuid3": _uuid("3"),
     "uuid4": _uuid("4", "[89ab]"),
