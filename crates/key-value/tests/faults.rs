@@ -99,6 +99,14 @@ async fn a_writer_that_was_overtaken_cannot_commit() {
         let slow = Arc::clone(&slow);
         async move { write(&slow, "a", "slow").await }
     });
+    // Until it has the lock: otherwise the other writer could get the delay.
+    let impatient = cluster.client(Duration::from_millis(300));
+    while !late.is_finished() {
+        let at = other.timestamp().await.unwrap();
+        if impatient.get(vec!["a".into()], at).await.is_err() {
+            break;
+        }
+    }
     while read(&other, "a").await.unwrap() == "0" && write(&other, "a", "1").await.is_err() {}
     let late = late.await.unwrap();
     assert!(matches!(late, Err(Error::Conflict)), "{late:?}");
