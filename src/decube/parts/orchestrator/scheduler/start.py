@@ -20,13 +20,12 @@ if TYPE_CHECKING:
 
 async def run_scheduler(resources: Resources, feeds: Feeds, clock: Clock) -> None:
     """Choose nodes for pods until cancelled. Only the leader may run it."""
-    found = asyncio.Event()
     async with asyncio.TaskGroup() as tasks:
         waiting = [
-            tasks.create_task(_set_at_first(feeds.of(kind_of("v1", kind)).cache, found))
+            tasks.create_task(_wait_for_first(feeds.of(kind_of("v1", kind)).cache))
             for kind in ("Node", "Pod")
         ]
-        await found.wait()
+        await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
         for task in waiting:
             task.cancel()
     # By a thread, because it takes longer than other tasks should wait.
@@ -36,10 +35,9 @@ async def run_scheduler(resources: Resources, feeds: Feeds, clock: Clock) -> Non
     await Scheduler(resources, feeds, clock).run()
 
 
-async def _set_at_first(cache: Cache[View], found: asyncio.Event) -> None:
-    """Set an event when a cache has an object."""
+async def _wait_for_first(cache: Cache[View]) -> None:
+    """Return when a cache has an object."""
     await cache.wait_until_loaded()
     if not len(cache):
         with suppress(Compacted):
             await anext(cache.watch(cache.revision))
-    found.set()
