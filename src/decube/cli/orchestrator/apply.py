@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 app = App(name="apply", version_flags=[])
 _APPLY: Final = "application/apply-patch+yaml"
-_COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
+LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
@@ -114,7 +114,8 @@ def content_of(item: dict[str, Any]) -> dict[str, Any]:
     """Return an object without what only the server sets."""
     own = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
     metadata = {name: value for name, value in item["metadata"].items() if name not in own}
-    notes = {key: text for key, text in metadata.pop("annotations", {}).items() if key != _COPY}
+    notes = {**metadata.pop("annotations", {})}
+    notes.pop(LAST_APPLIED, None)
     if notes:
         metadata["annotations"] = notes
     return {**item, "metadata": metadata}

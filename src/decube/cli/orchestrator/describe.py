@@ -6,6 +6,7 @@ from cyclopts import App
 
 from decube.cli.failures import report
 from decube.cli.options import Output
+from decube.cli.orchestrator.apply import LAST_APPLIED
 from decube.cli.orchestrator.cluster import Cluster, Selector, Session
 from decube.cli.orchestrator.event_table import (
     EventTable,
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 
 app = App(name="describe", version_flags=[])
 _HIDDEN: Final = ("managedFields", "resourceVersion", "uid", "generation", "generateName")
-_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 @app.default
@@ -77,7 +77,9 @@ def describe(
 
 def _print(item: "Object", events: EventTable) -> None:
     metadata = {name: value for name, value in item["metadata"].items() if name not in _HIDDEN}
-    notes = {key: text for key, text in metadata.get("annotations", {}).items() if key != _APPLIED}
+    notes = {
+        key: text for key, text in metadata.get("annotations", {}).items() if key != LAST_APPLIED
+    }
     metadata.pop("annotations", None)
     head: dict[str, Any] = {"name": metadata.pop("name"), "kind": item["kind"]}
     head |= metadata | ({"annotations": notes} if notes else {})
