@@ -46,6 +46,10 @@ def warnings_about(loaded: Loaded, *, is_access_controlled: bool = False) -> lis
     if settings.api.rest.enabled and "*" in settings.api.rest.cors_origins:
         text = "every web page that a user on this network opens can call the REST API"
         found.append(Warned(text, {"setting": "api.rest.cors_origins"}))
+    if settings.access.insecure_open_routes:
+        text = "every client of this server can take over its Kubernetes cluster and its jobs"
+        hint = "give scripts a token, and remove the setting: see docs/howto/access.md"
+        found.append(Warned(text, {"setting": "access.insecure_open_routes", "hint": hint}))
     if settings.store.backend == "etcd":
         text = "with the backend etcd this server has no etcd API: clients use the endpoints"
         found.append(Warned(text, {"endpoints": list(settings.store.endpoints)}))

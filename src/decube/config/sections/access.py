@@ -70,4 +70,12 @@ class AccessSettings(Section, frozen=True, kw_only=True):
             "AuthenticationConfiguration). A change needs a restart."
         ),
     ] = ""
+    insecure_open_routes: Annotated[
+        bool,
+        Meta(
+            description="Whether tokens, roles, snapshots, replication and protected keys are open "
+            "to all clients without access control, although the orchestrator is on or the store "
+            "has jobs. Every client can then take over the cluster and its jobs."
+        ),
+    ] = False
     audit: AuditSettings = AuditSettings()
