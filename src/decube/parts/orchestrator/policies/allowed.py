@@ -67,7 +67,7 @@ def _allowed(
         target = own if direction == "Ingress" else group or Group("", _ANY, _ANY)
         named = target._replace(port=port["port"], protocol=port.get("protocol", "TCP"))
         groups.append(named)
-        parts.append(f"ip daddr . meta l4proto . th dport @{named.id}")
+        parts.append(f"ip daddr . ip protocol . th dport @{named.id}")
         if direction == "Egress":
             group = None
     elif port is not None:
@@ -105,6 +105,6 @@ def _block(block: Object, side: str) -> list[str] | None:
 def _numbers(port: Object) -> str:
     protocol = PROTOCOLS[port.get("protocol", "TCP")]
     if port.get("port") is None:
-        return f"meta l4proto {protocol}"
+        return f"ip protocol {protocol}"
     first = int(port["port"])
-    return f"meta l4proto {protocol} th dport {first}-{int(port.get('endPort') or first)}"
+    return f"ip protocol {protocol} th dport {first}-{int(port.get('endPort') or first)}"

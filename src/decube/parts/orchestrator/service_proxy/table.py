@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 TABLE: Final = "ip decube_services"
 REMOVAL: Final = f"table {TABLE}\ndelete table {TABLE}\n"
 """It also works without the table."""
-_KEY: Final = "ip daddr . meta l4proto . th dport"
+_KEY: Final = "ip daddr . ip protocol . th dport"
+"""For `meta l4proto` in the key of an interval set, nft 1.0.6 emits what Linux 7 rejects."""
 _OTHERS: Final = 65536
 """The first slot for connections from elsewhere, where these have their own endpoints."""
 _EMPTY_TABLE: Final = f"""{REMOVAL}table {TABLE} {{
