@@ -11,6 +11,7 @@ import structlog
 
 from decube.access.always_on import AlwaysOn
 from decube.client.places import Place
+from decube.daemon.identity_secret import read_identity_secret
 from decube.daemon.leader_work import run_on_primary, supervised
 from decube.daemon.own_agent import run_agent
 from decube.kit.clock import SystemClock
@@ -60,8 +61,9 @@ class Orchestrator:
         self._address = settings.address
         self._drain = Drain()
         now = SystemClock().now()
+        secret = read_identity_secret(data_directory, settings.secret_key_file)
         try:
-            self._files = IdentityFiles(data_directory, settings.secret_key_file, now)
+            self._files = IdentityFiles(data_directory, secret, now)
             own = self._own_host(self._address)
             hosts = dict.fromkeys((*_NAMES, *_SERVICE, API_ADDRESS, own))
             certificate = ServerCertificate(self._files.tls(tuple(hosts)), now)

@@ -1,7 +1,6 @@
 """The files by which the server and its administrator identify themselves.
 
-    kubernetes/secret.key     the secret, unless a setting names another file
-    kubernetes/ca.crt         the authority that follows from it
+    kubernetes/ca.crt         the authority that follows from the identity secret
     kubernetes/server.*       the certificate of the API
     kubernetes/kubeconfig     an administrator's access, for the owner of the directory
 
@@ -10,10 +9,8 @@ Servers with the same secret have the same authority, so clients can use any of 
 
 from __future__ import annotations
 
-import secrets
 from datetime import timedelta
 from functools import cache
-from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.access.users import ADMINISTRATORS
@@ -21,19 +18,17 @@ from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.config.listener_tls import ListenerTls, NamedFile
 from decube.kit.certificate_authority import LeafRequest, Validity, derive_authority, issue
 from decube.kit.durable_files import replace_file
-from decube.kit.errors import Invalid, system_reason
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import datetime
+    from pathlib import Path
 
     from decube.kit.certificate_authority import Issued
 
 DIRECTORY: Final = "kubernetes"
 
-_KEY: Final = "orchestrator.secret_key_file"
 _AUTHORITY: Final = "DeCube Kubernetes"
-_LENGTH_MIN: Final = 32
 _VALID: Final = timedelta(days=365)
 
 
@@ -47,23 +42,12 @@ class Identity(NamedTuple):
 class IdentityFiles:
     """The files of one server, in its data directory."""
 
-    def __init__(self, data_directory: Path, secret_file: str, now: datetime) -> None:
-        """Read the secret, or create it. Raises `Invalid`."""
+    def __init__(self, data_directory: Path, secret: str, now: datetime) -> None:
+        """Create their directory. `secret` is the identity secret of the cluster."""
         self._directory = data_directory / DIRECTORY
         self._now = now
         self._directory.mkdir(mode=0o700, exist_ok=True)
-        path = Path(secret_file) if secret_file else self._directory / "secret.key"
-        if not secret_file and not path.exists():
-            replace_file(path, secrets.token_urlsafe(48).encode() + b"\n")
-        try:
-            self.secret = path.read_text().strip()
-        except (OSError, UnicodeDecodeError) as error:
-            reason = system_reason(error) if isinstance(error, OSError) else "it is not text"
-            raise Invalid(f"{_KEY}: cannot read {path}: {reason}", field=_KEY) from error
-        if len(self.secret) < _LENGTH_MIN:
-            raise Invalid(
-                f"{_KEY}: {path} needs at least {_LENGTH_MIN} random characters", field=_KEY
-            )
+        self.secret = secret
 
     def identity(self) -> Identity:
         """Return what other servers with the same secret have, too."""
