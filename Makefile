@@ -18,11 +18,15 @@ PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% too
 # The data directory of `make up`.
 DATA_DIR   ?= ./.decube
 
+# Follows the message about a missing tool. The gate sets this variable.
+UNLESS_GATE := test "$${DECUBE_TEST_REQUIRE_TOOLS:-}" != 1
+
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1
 
 .PHONY: help up build wheel check test test-slow bench fmt proto peers venv clean rust-test \
-  python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 newer-python
+  python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
+  kubernetes newer-python
 
 help: ## list these commands
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -49,13 +53,13 @@ check: build ## format, lint, types, layers, licences, generated files, sizes
 	cargo clippy --workspace --locked --features decube-etcd-api/broken \
 	  --example store_under_test -- -D warnings
 	@if ! command -v go >/dev/null; then \
-	  echo "check: go is not installed, so the programs of tools/peers are not checked"; \
+	  echo "check: go is not installed, so the programs of tools/peers are not checked"; $(UNLESS_GATE); \
 	else \
 	  wrong=$$(gofmt -l $(GO_FILES)) && test -z "$$wrong" || { echo "run make fmt: $$wrong"; exit 1; }; \
 	  cd tools/peers && go vet ./...; \
 	fi
 	@if ! command -v npm >/dev/null; then \
-	  echo "check: npm is not installed, so the modules of the web page are not checked"; \
+	  echo "check: npm is not installed, so the modules of the web page are not checked"; $(UNLESS_GATE); \
 	else $(MAKE) --no-print-directory web-tools && cd tools/web && npm run --silent check; fi
 	$(BIN)/python tools/licences.py
 	$(BIN)/python tools/genproto.py --check
@@ -70,7 +74,7 @@ rust-test: $(VENV)/.synced peers
 
 # Tests often wait for their servers, so one more process than processors is faster. `make check`
 # runs tests/tidy.
-python-test: build peers kubernetes newer-python store-under-test web-tools
+python-test: build peers promtool kubernetes newer-python store-under-test web-tools
 	$(BIN)/pytest -n $$(($$(nproc) + 1)) --dist worksteal -m "not slow" --ignore tests/tidy
 
 test-slow: build peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/csi-provisioner kubernetes programs store-under-test ## run long fuzzing, crash loops and soaks
@@ -103,14 +107,23 @@ peers: etcd-3.4 ## build etcd, etcdctl and etcd's benchmark from their Go module
 	  $(MAKE) --no-print-directory $(PEERS) tools/peers/bin/tikv; \
 	else echo "peers: go is not installed, so tests against a real etcd will be skipped"; fi
 
-# Debian's package, unpacked: its installation would start a service on port 2379.
+# Takes the program $(2) out of the first of the Debian packages $(1) that has it, as $(3). Their
+# installation would start a service.
+define unpack
+@for package in $(1); do \
+  test ! -x tools/peers/bin/$(3) || break; \
+  unpacked=$$(mktemp -d); mkdir -p tools/peers/bin; \
+  (cd $$unpacked && apt-get download $$package && dpkg-deb -x *.deb .) >/dev/null 2>&1 && \
+    mv $$unpacked/usr/bin/$(2) tools/peers/bin/$(3) 2>/dev/null || true; \
+  rm -rf $$unpacked; done
+@test -x tools/peers/bin/$(3) || echo "$(3): apt cannot download it, so its tests will be skipped"
+endef
+
 etcd-3.4:
-	@test -x tools/peers/bin/etcd-3.4 || { \
-	  unpacked=$$(mktemp -d); mkdir -p tools/peers/bin; \
-	  (cd $$unpacked && apt-get download etcd-server && dpkg-deb -x etcd-server_*.deb .) \
-	    >/dev/null 2>&1 && mv $$unpacked/usr/bin/etcd tools/peers/bin/etcd-3.4 || \
-	    echo "peers: Debian's package etcd-server is not available, so tests against etcd 3.4 will be skipped"; \
-	  rm -rf $$unpacked; }
+	$(call unpack,etcd-server,etcd,etcd-3.4)
+
+promtool:
+	$(call unpack,promtool prometheus,promtool,promtool)
 
 # Debian's packages, unpacked like etcd's.
 redis:

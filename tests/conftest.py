@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
+pytest_plugins = ("tests.support.skips",)
+
 # Processes that tests start inherit these variables.
 os.environ.update(NO_METADATA)
 

@@ -6,6 +6,7 @@ It listens on loopback. `make kubernetes` installs its programs.
 from __future__ import annotations
 
 import json
+import shutil
 import ssl
 from typing import TYPE_CHECKING, Any, Final
 
@@ -101,7 +102,7 @@ class _Program(ServerProcess):
 
     def __init__(self, directory: Path, name: str, port: int, *options: str) -> None:
         command = [
-            str(PROGRAMS / name),
+            shutil.which(PROGRAMS / name) or name,
             "--bind-address=127.0.0.1",
             f"--secure-port={port}",
             f"--cert-dir={directory}/certificates/{name}",

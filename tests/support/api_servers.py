@@ -11,12 +11,12 @@ import urllib.request
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import httpx2
-import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from tests.support.node import EtcdProcess
+from tests.support.tools import require
 from tools.ports import free_port
-from tools.servers import READY_SECONDS_MAX, ROOT, ServerProcess
+from tools.servers import READY_SECONDS_MAX, ServerProcess
 
 from decube.access.guard import Open
 from decube.access.users import OWNER
@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.store.protocol import Store
 
-PROGRAM: Final = ROOT / "tools" / "peers" / "kubernetes" / "bin" / "kube-apiserver"
 _TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test
 
 
@@ -94,8 +93,7 @@ class RealApiServer(ServerProcess):
     """A real kube-apiserver without controllers, on a real etcd. Skips the test without one."""
 
     def __init__(self, directory: Path) -> None:
-        if not PROGRAM.exists():
-            pytest.skip("kube-apiserver is not installed: it needs micromamba, `make kubernetes`")
+        program = require("kube-apiserver")
         self._etcd = EtcdProcess(directory)
         self._address = f"https://127.0.0.1:{(port := free_port())}"
         self._context = ssl.create_default_context()
@@ -106,7 +104,7 @@ class RealApiServer(ServerProcess):
         (directory / "accounts.key").write_bytes(pem)
         (directory / "tokens").write_text(f"{_TOKEN},admin,admin,system:masters\n")
         command = [
-            str(PROGRAM),
+            str(program),
             f"--etcd-servers=http://{self._etcd.etcd_address}",
             f"--secure-port={port}",
             "--bind-address=127.0.0.1",

@@ -2,34 +2,30 @@
 
 from __future__ import annotations
 
-import shutil
 from contextlib import contextmanager
-from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
 from urllib.parse import urlsplit
 
 import pytest
 from playwright.sync_api import sync_playwright
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from playwright.sync_api import Browser, ConsoleMessage, Page
 
-CHROMIUM: Final = shutil.which("chromium") or shutil.which("google-chrome")
-AXE: Final = Path("tools/web/node_modules/axe-core/axe.min.js")
 _RULES: Final = {"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]}
 
 
 @contextmanager
 def browser() -> Iterator[Browser]:
     """Run a browser without a window."""
-    if CHROMIUM is None:
-        pytest.skip("there is no chromium: apt install chromium")
+    chromium = require("chromium")
     with sync_playwright() as playwright:
         # Its own sandbox does not work for root and in containers.
         options = ["--no-sandbox", "--disable-background-networking"]
-        running = playwright.chromium.launch(executable_path=CHROMIUM, args=options)
+        running = playwright.chromium.launch(executable_path=chromium, args=options)
         yield running
         running.close()
 
@@ -65,9 +61,7 @@ def _check_host(url: str, address: str, problems: list[str]) -> None:
 
 def accessibility_problems(page: Page) -> list[str]:
     """Return what axe-core finds in the page, by WCAG 2.2 AA."""
-    if not AXE.exists():
-        pytest.skip("axe-core is not installed: run `make web-tools`")
-    page.evaluate(AXE.read_text())
+    page.evaluate(require("axe-core").read_text())
     found = page.evaluate("rules => axe.run(document, rules)", _RULES)
     return [
         f"{one['id']}: {one['nodes'][0]['target']} {one['nodes'][0]['failureSummary']}"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import shutil
 import subprocess
 import tempfile
@@ -14,9 +13,9 @@ from pathlib import Path
 from threading import Thread
 from typing import TYPE_CHECKING, Final, Protocol
 
-import pytest
-from tests.support.images import BUSYBOX, Image, Registry
+from tests.support.images import Image, Registry
 from tests.support.loopback_only import LoopbackOnly
+from tests.support.tools import require
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.signals import restore_signals
 
@@ -157,12 +156,8 @@ def private_containerd(
     machine: Network | None = None, kind: type[Containerd] = Containerd
 ) -> Iterator[Containerd]:
     """Run one with a registry on a machine, or on a new one without a way out; or skip the test."""
-    missing = [name for name in ("containerd", "runc") if shutil.which(name) is None]
-    if os.geteuid() or missing or not _PLUGINS.exists() or not BUSYBOX.exists():
-        pytest.skip(
-            "containers need root and `apt-get install containerd runc containernetworking-plugins "
-            "busybox-static`"
-        )
+    for tool in ("root", "containerd", "runc", "CNI plugins", "busybox"):
+        require(tool)
     image, network = Image(), machine or LoopbackOnly()
     # The address of a Unix socket is short.
     directory = Path(tempfile.mkdtemp(prefix="decube-"))

@@ -13,10 +13,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-import pytest
 import yaml
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
+from tests.support.tools import require
 from tests.support.waiting import WAIT_S_MAX, wait_until
 from tools.signals import restore_signals
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from tests.support.containerd import Containerd
 
-_PROGRAMS: Final = Path(__file__).parents[2] / "tools" / "peers" / "kubernetes" / "bin"
 _ADDRESS: Final = "10.99.9.1"
 _SERVER: Final = "https://127.0.0.1:6443"
 _TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a cluster that ends with the test
@@ -130,7 +129,7 @@ class Kubernetes:
             wait_until(partial(self.get, path, content), f"the {kind} are created")
 
     def _run(self, name: str, *options: str) -> None:
-        program = Path(sys.executable).with_name(name) if name == "etcd" else _PROGRAMS / name
+        program = Path(sys.executable).with_name(name) if name == "etcd" else require(name)
         with (self._directory / f"{name}.log").open("wb") as log:
             self._processes.append(
                 subprocess.Popen(
@@ -192,8 +191,8 @@ def _kubeconfig(token: str) -> dict[str, Any]:
 @contextmanager
 def kubernetes_on(containerd: Containerd) -> Iterator[Kubernetes]:
     """Run a cluster, or skip the test."""
-    if not (_PROGRAMS / "kubelet").exists():
-        pytest.skip("Kubernetes is not installed: it needs micromamba, then `make kubernetes`")
+    require("kubelet")
+    require("kube-apiserver")
     cluster = Kubernetes(containerd)
     try:
         with containerd.network.entered():

@@ -7,11 +7,10 @@ import json
 import re
 import ssl
 from copy import deepcopy
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import pytest
 from tests.support.node import EtcdProcess, ServerProcess
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -21,11 +20,12 @@ from decube.parts.orchestrator.resources.options import WriteOptions
 from decube.parts.orchestrator.resources.patches.merge import merge
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.service import Resources
 
 NAMESPACE: Final = "compared"
-_PROGRAM: Final = Path(__file__).parents[2] / "tools/peers/kubernetes/bin/kube-apiserver"
 _TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test
 _NOT_COMPARED: Final = ("uid", "creationTimestamp", "resourceVersion", "managedFields")
 # The compared server is a bit older. It also shows objects in messages with the names of Go.
@@ -56,8 +56,7 @@ class RealApiServer(ServerProcess):
     """A kube-apiserver with its own etcd, without controllers."""
 
     def __init__(self, directory: Path, port: int | None = None) -> None:
-        if not _PROGRAM.exists():
-            pytest.skip("kube-apiserver is not installed: run `make kubernetes`")
+        program = require("kube-apiserver")
         self._etcd, self._port = EtcdProcess(directory), port or free_port()
         (directory / "tokens").write_text(f"{_TOKEN},admin,admin,system:masters\n")
         context = ssl.create_default_context()
@@ -65,7 +64,7 @@ class RealApiServer(ServerProcess):
         self._context = context
         key = directory / "certificates" / "apiserver.key"
         command = [
-            str(_PROGRAM),
+            str(program),
             f"--etcd-servers=http://{self._etcd.etcd_address}",
             "--bind-address=127.0.0.1",
             f"--secure-port={self._port}",

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-import pytest
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,9 +26,10 @@ class LoopbackOnly:
     """A network that has only `lo`. Root can create one; others skip the test."""
 
     def __init__(self) -> None:
+        require("network namespaces")
         with _own_network() as outside:
             if _SYSTEM.unshare(_CLONE_NEWNET):
-                pytest.skip(f"no new network: {os.strerror(ctypes.get_errno())}")
+                raise OSError(ctypes.get_errno(), "cannot create a network namespace")
             self._network = _own_network()
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
                 fcntl.ioctl(any_socket, _SIOCSIFFLAGS, struct.pack("16sH", b"lo", _IFF_UP))

@@ -7,15 +7,13 @@ import subprocess
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-import pytest
+from tests.support.tools import require
 from tools.ports import free_port
-from tools.servers import DECUBE, PEERS, NodeProcess
+from tools.servers import DECUBE, NodeProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
-
-PROGRAMS = PEERS.parent / "kubernetes" / "bin"
 
 
 class Orchestrator(NodeProcess):
@@ -37,11 +35,8 @@ class Orchestrator(NodeProcess):
 
     def run(self, program: str, *arguments: str, given: str = "", is_ok: bool = True) -> str:
         """Run a program of `make kubernetes` as the administrator, like `kubectl`."""
-        path = PROGRAMS / program
-        if not path.exists():
-            pytest.skip(f"{program} is not installed: run `make kubernetes`")
         done = subprocess.run(
-            [str(path), *arguments],
+            [require(program), *arguments],
             input=given,
             capture_output=True,
             text=True,

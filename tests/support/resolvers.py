@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 import subprocess
 from typing import TYPE_CHECKING, Final
 
-import pytest
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -45,8 +44,7 @@ class Resolver:
     """`getaddrinfo` of a C library, in a container of the namespace `default`."""
 
     def __init__(self, directory: Path, compiler: str) -> None:
-        if not shutil.which(compiler):
-            pytest.skip(f"{compiler} is not installed")
+        require(compiler)
         self._directory = directory
         self._program = directory / compiler
         source = directory / "resolve.c"

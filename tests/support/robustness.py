@@ -10,30 +10,24 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import random  # noqa: TID251 - the times of faults, with a recorded seed
 import shutil
 import subprocess
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import pytest
 from tests.support.faults import FAULTS, Scene
 from tests.support.node import EtcdProcess, NodeProcess, ServerProcess
 from tests.support.peers import peer
 from tests.support.tcp_proxy import TcpProxy
+from tests.support.tools import require
 from tools.ports import free_port
-from tools.servers import DECUBE, ROOT
-
-from decube.kit.errors import require
+from tools.servers import DECUBE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
-STORE_UNDER_TEST = (
-    Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug/examples/store_under_test"
-)
 END_SECONDS_MAX = 60.0
 VERDICT_SECONDS_MAX = 400.0
 VIOLATION = 1
@@ -108,12 +102,11 @@ def faulty_target(directory: Path, defect: str = "", engine: str = "log") -> Tar
 
     With the engine `disk` it keeps even the shortest values in files.
     """
-    if not STORE_UNDER_TEST.exists():
-        pytest.skip("the store under test is not built: `make store-under-test`")
+    program = require("store under test")
     address, data = f"127.0.0.1:{free_port()}", directory / "data"
     data.mkdir()
     server = ServerProcess(
-        [str(STORE_UNDER_TEST), address, str(data)],
+        [str(program), address, str(data)],
         f"http://{address}/readyz",
         directory / "log",
     )
@@ -154,7 +147,7 @@ async def make_history(target: Target, plan: Plan, report: Path) -> dict[str, An
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
         )  # fmt: skip
         try:
-            require(traffic.stdout is not None, "the process has no pipe")
+            assert traffic.stdout is not None
             async with asyncio.timeout(END_SECONDS_MAX):
                 await traffic.stdout.readline()
             for fault in plan.faults:

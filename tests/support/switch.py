@@ -9,14 +9,13 @@ Cuts need only iproute2: packets are sent to a hardware address that nobody has.
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import pytest
 from tests.support.loopback_only import LoopbackOnly
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -30,8 +29,8 @@ class Switch:
     """The switch, and the network of the test."""
 
     def __init__(self) -> None:
-        if os.geteuid() or shutil.which("ip") is None:
-            pytest.skip("networks for several machines need root and iproute2")
+        require("root")
+        require("ip")
         self._own = LoopbackOnly()
         self._machines: list[MachineNetwork] = []
         with self.entered():

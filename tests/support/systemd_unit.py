@@ -12,13 +12,10 @@ import ctypes.util
 import errno
 import functools
 import os
-import shutil
 import socket
 import subprocess
 import sys
 from pathlib import Path
-
-import pytest
 
 _ALLOW = 0x7FFF0000
 _ERRNO = 0x00050000
@@ -48,9 +45,7 @@ def unit_settings(unit: Path) -> dict[str, list[str]]:
 
 
 def command_under(unit: Path, command: list[str]) -> list[str]:
-    """Return a command that runs another one under the unit's filter, or skip the test."""
-    if shutil.which("systemd-analyze") is None or ctypes.util.find_library("seccomp") is None:
-        pytest.skip("systemd-analyze or libseccomp is not installed")
+    """Return a command that runs another one under the unit's filter."""
     return [sys.executable, __file__, str(unit), *command]
 
 

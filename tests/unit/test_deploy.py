@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 import shlex
-import shutil
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 from tests.support.systemd_unit import unit_settings
+from tests.support.tools import require
 
 from decube.cli.commands import app
 from decube.config.load import load
@@ -110,9 +110,7 @@ def test_the_unit_of_a_manager_has_a_valid_command_and_file() -> None:
 
 @pytest.mark.parametrize("unit_file", [UNIT, CLUSTER_UNIT], ids=lambda path: path.stem)
 def test_systemd_accepts_the_unit_and_rates_it_as_safe(tmp_path: Path, unit_file: Path) -> None:
-    tool = shutil.which("systemd-analyze")
-    if tool is None:
-        pytest.skip("systemd-analyze is not installed")
+    tool = require("systemd-analyze")
     # The program of the unit is not installed here.
     unit = tmp_path / unit_file.name
     unit.write_text(unit_file.read_text().replace("/opt/decube/bin/decube", "/bin/true"))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 
@@ -50,7 +49,7 @@ def test_concurrent_processes_get_different_ports() -> None:
     assert len(set(given)) == len(given) == 2 * PORTS
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can create a network")
+@pytest.mark.requires("network namespaces")
 def test_ports_of_another_network_are_not_reserved_here() -> None:
     """Servers of concurrent tests got the same port after a test with its own network."""
     given = ports_of_two(AFTER_ANOTHER_NETWORK)

@@ -11,8 +11,9 @@ import pytest
 from tests.support.node import NodeProcess
 from tests.support.stores import ENGINES
 from tests.support.tikv import TikvNode, TikvStandIn
+from tests.support.tools import require
 from tests.support.waiting import wait_until
-from tools.kubernetes_cluster import PROGRAMS, ControlPlane
+from tools.kubernetes_cluster import ControlPlane
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,8 +26,9 @@ if TYPE_CHECKING:
 def test_a_deployment_runs_and_survives_a_restart_of_a_durable_store(
     tmp_path: Path, engine: str
 ) -> None:
-    if not (PROGRAMS / "kube-apiserver").exists():
-        pytest.skip("Kubernetes' programs are not installed: `make kubernetes`")
+    require("kube-apiserver")
+    require("kube-controller-manager")
+    require("kube-scheduler")
     with ExitStack() as stack:
         if engine == "tikv":
             address = stack.enter_context(TikvStandIn()).address
@@ -37,7 +39,7 @@ def test_a_deployment_runs_and_survives_a_restart_of_a_durable_store(
         environment = {**os.environ, "KUBECONFIG": str(cluster.kubeconfig), "HOME": str(tmp_path)}
 
         def kubectl(*arguments: str) -> str:
-            command = [str(PROGRAMS / "kubectl"), *arguments]
+            command = [str(require("kubectl")), *arguments]
             return subprocess.run(
                 command, env=environment, check=True, capture_output=True, text=True
             ).stdout

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from tests.support.node import DECUBE
 from tests.support.peers import PEERS
+from tests.support.tools import require
 
 SOURCE = PEERS.parent / "kubestorage"
 LIBRARY = "k8s.io/apiserver"
@@ -23,8 +24,7 @@ SECONDS_MAX = 3_000
 @pytest.fixture(scope="module")
 def module() -> Path:
     """Create a Go module in which the library's tests start nodes."""
-    if shutil.which("go") is None:
-        pytest.skip("Go is not installed, but builds the library's tests")
+    require("go")
     directory = PEERS / "kubestorage"
     if directory.exists():
         shutil.rmtree(directory)

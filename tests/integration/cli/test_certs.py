@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,8 +30,7 @@ def issue(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 def is_valid_for(directory: Path, name: str, purpose: str, *options: str) -> bool:
     """Return whether openssl accepts a certificate for a purpose."""
-    if shutil.which("openssl") is None:
-        pytest.skip("openssl is not installed")
+    require("openssl")
     command = ["openssl", "verify", "-x509_strict", "-purpose", purpose, *options]
     files = ["-CAfile", directory / "ca.pem", directory / f"{name}.pem"]
     return subprocess.run([*command, *files], check=False, capture_output=True).returncode == 0
@@ -105,8 +104,7 @@ def test_without_a_ca_the_error_suggests_to_create_one(tmp_path: Path) -> None:
 
 
 def test_a_ca_of_openssl_can_issue_certificates(tmp_path: Path) -> None:
-    if shutil.which("openssl") is None:
-        pytest.skip("openssl is not installed")
+    require("openssl")
     files = ("-keyout", tmp_path / "ca.key", "-out", tmp_path / "ca.pem")
     usage = ("-subj", "/CN=x", "-addext", "keyUsage=critical,keyCertSign")
     command = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *usage, *files]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
@@ -63,15 +62,14 @@ def test_bash_completes_names_and_commands(cli_with_names: Cli, tmp_path: Path) 
     ]
 
 
-@pytest.mark.skipif(shutil.which("fish") is None, reason="fish is not installed")
+@pytest.mark.requires("fish")
 def test_fish_completes_names(cli_with_names: Cli) -> None:
-    script = cli_with_names("completion", "print", "fish").stdout
-    assert run_shell(
-        cli_with_names, "fish", "-c", f"{script}\ncomplete -C 'decube pods get w'"
-    ) == ["web-1"]
+    script = "decube completion print fish | source; complete -C 'decube pods get w'"
+    assert run_shell(cli_with_names, "fish", "-c", script) == ["web-1"]
 
 
-@pytest.mark.skipif(shutil.which("zsh") is None, reason="zsh is not installed")
-def test_zsh_accepts_the_script(cli_with_names: Cli) -> None:
-    script = cli_with_names("completion", "print", "zsh").stdout
-    assert run_shell(cli_with_names, "zsh", "-n", "-c", script) == []
+@pytest.mark.requires("zsh")
+def test_zsh_accepts_the_script(cli_with_names: Cli, tmp_path: Path) -> None:
+    script = tmp_path / "_decube"
+    script.write_text(cli_with_names("completion", "print", "zsh").stdout)
+    assert run_shell(cli_with_names, "zsh", "-n", str(script)) == []

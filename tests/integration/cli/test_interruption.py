@@ -55,7 +55,7 @@ def test_ctrl_c_at_a_question_ends_the_command_and_changes_nothing(cli: Cli) -> 
     assert cli("snapshots", "get", "kept").returncode == 0
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads the state of a thread from /proc")
+@pytest.mark.requires("Linux")
 def test_a_signal_that_another_thread_receives_ends_a_question() -> None:
     """Python runs the handler in the main thread, which hung in a read until the next key."""
     ours, theirs = pty.openpty()

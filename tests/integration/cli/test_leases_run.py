@@ -7,7 +7,6 @@ import json
 import os
 import pty
 import signal
-import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
@@ -152,7 +151,7 @@ async def test_without_renewals_the_command_is_stopped_before_the_lease_ends(
     assert b"it could not be renewed in time: http://" in errors
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux kills a child with its parent")
+@pytest.mark.requires("Linux")
 def test_the_command_ends_when_decube_is_killed(cli: Cli) -> None:
     with cli.start(*run("killed", f"trap '' TERM; {WAIT_FOR_SIGNAL}", "--ttl", "2s")) as held:
         _, _, pid = first_line(held.stdout)

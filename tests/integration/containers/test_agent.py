@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.agent import Agent, Cluster
 from tests.support.containerd import IMAGE, Containerd
-from tests.support.orchestrator import PROGRAMS
 from tests.support.stateful_set import keep_data_of_two_pods
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -188,7 +188,7 @@ def test_logs_commands_and_ports(cluster: Cluster) -> None:
     cluster.kubectl("cp", str(file), "web:/tmp/large")
     cluster.kubectl("cp", "web:/tmp/large", f"{file}.back")
     assert (cluster.directory / "large.back").read_bytes() == file.read_bytes()
-    command = [PROGRAMS / "kubectl", "port-forward", "pod/web", ":80"]
+    command = [require("kubectl"), "port-forward", "pod/web", ":80"]
     environment = cluster.client_environment()
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment, text=True) as forward:
         assert forward.stdout is not None
@@ -242,7 +242,7 @@ def test_a_running_pod_can_be_debugged(cluster: Cluster) -> None:
     wait_until(lambda: "terminated" in state(), "the container has ended")
     assert cluster.kubectl("logs", "web", "-c", "shell") == "sleep\x001234\x00"
     options = ("--profile=general", f"--image={IMAGE}", "--quiet", "--stdin", "--", "cat")
-    command = [PROGRAMS / "kubectl", "debug", "web", *options]
+    command = [require("kubectl"), "debug", "web", *options]
     with subprocess.Popen(
         command,
         stdin=subprocess.PIPE,

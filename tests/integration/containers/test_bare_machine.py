@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import shutil
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.bare_machine import BareMachine
 from tests.support.containerd import Containerd, private_containerd
-from tests.support.images import BUSYBOX, Image
+from tests.support.images import Image
 from tests.support.node import DECUBE
 from tests.support.orchestrator import Orchestrator
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.containers.client import ContainerRuntime
@@ -21,14 +19,13 @@ from decube.containers.types import Pod
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 
 @pytest.fixture
 def machine(tmp_path: Path) -> Iterator[BareMachine]:
-    if os.geteuid() or shutil.which("containerd") is None or not BUSYBOX.exists():
-        pytest.skip("containers need root and `apt-get install containerd busybox-static`")
-    if Path("/run/systemd/system").exists():
-        pytest.skip("systemd starts containerd on this machine")
+    for tool in ("root", "containerd", "busybox", "no running systemd"):
+        require(tool)
     made = BareMachine(tmp_path)
     yield made
     made.close()

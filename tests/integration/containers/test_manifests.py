@@ -13,7 +13,7 @@ import pytest
 from tests.support.agent import Agent, Cluster
 from tests.support.containerd import IMAGE, Containerd
 from tests.support.images import Image
-from tests.support.orchestrator import PROGRAMS
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -194,7 +194,7 @@ def test_logs_are_followed_and_commands_have_terminals(cluster: Cluster) -> None
     """The agent followed a silent log forever after its client had gone."""
     cluster.run_pod("web", containers=[container(f"echo one; {WAIT}")])
     wait_for_ready(cluster)
-    kubectl, environment = PROGRAMS / "kubectl", cluster.client_environment()
+    kubectl, environment = require("kubectl"), cluster.client_environment()
     files = Path(f"/proc/{cluster.agents[0].pid}/fd")
 
     def has_log_open() -> bool:

@@ -15,6 +15,7 @@ import pytest
 from tests.support.http2 import HELLO, RawConnection
 from tests.support.peers import peer, run_peer
 from tests.support.process_use import ProcessUse, wait_until_files_are_open
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -105,10 +106,7 @@ def test_a_hundred_stalled_watchers_do_not_delay_ten_thousand(
 
 
 def check_idle(node: NodeProcess, use: ProcessUse, connections: int) -> None:
-    allowed, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    # -1 means unlimited.
-    if 0 <= allowed < connections + 500:
-        pytest.skip(f"{connections} connections need a higher hard limit on files than {allowed}")
+    require("many open files")
     wait_until_files_are_open(node.directory / "data")
     before_mib, before_files = use.memory_mib(), use.files()
     with ExitStack() as open_ones:

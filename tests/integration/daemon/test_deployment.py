@@ -94,6 +94,7 @@ def test_health_checks_of_containers_follow_the_server(deployed: NodeProcess) ->
     assert check(deployed, command) == UNHEALTHY
 
 
+@pytest.mark.requires("systemd-analyze", "libseccomp")
 def test_background_threads_may_lower_their_priority() -> None:
     """The unit refused `setpriority`, so checkpoints competed with clients for the processors."""
     program = "import os; os.setpriority(os.PRIO_PROCESS, 0, 10); os.setpriority(0, 0, 15)"
@@ -104,6 +105,7 @@ def test_background_threads_may_lower_their_priority() -> None:
     assert "PermissionError" in done.stderr, "the filter is applied"
 
 
+@pytest.mark.requires("systemd-analyze", "libseccomp")
 def test_a_server_works_under_the_units_filter(tmp_path: Path) -> None:
     with NodeProcess(tmp_path) as node:
         node.command = command_under(UNIT, node.command)
@@ -114,6 +116,7 @@ def test_a_server_works_under_the_units_filter(tmp_path: Path) -> None:
         assert node.stop() == 0
 
 
+@pytest.mark.requires("systemd-analyze", "libseccomp")
 def test_a_machine_of_a_cluster_works_under_the_units_filter(tmp_path: Path) -> None:
     peer = f"127.0.0.1:{free_port()}"
     settings = {

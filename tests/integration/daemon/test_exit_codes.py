@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
 
     from tests.support.node import NodeProcess
 
-AS_ROOT = os.geteuid() == 0
 
 FREE = {
     "DECUBE_NODE_LISTEN_ADDRESS": "127.0.0.1:0",
@@ -115,20 +115,15 @@ def test_a_directory_that_cannot_be_created_is_reported(tmp_path: Path) -> None:
     assert "cannot write the data directory" in done.stderr
 
 
-@pytest.mark.skipif(not AS_ROOT, reason="only root can start a process as another user")
+@pytest.mark.requires("root", "setpriv")
 def test_a_directory_of_another_user_is_reported(tmp_path: Path) -> None:
     data = tmp_path / "data"
     data.mkdir(mode=0o755)
-    # This program drops its privileges first, because root can write everywhere.
-    program = (
-        "import os, sys; os.setgid(65534); os.setuid(65534)\n"
-        "from decube.cli.main import main; main(['up', '--data-dir', sys.argv[1]])"
-    )
-    interpreter = Cli.program().parent / "python"
-    if not is_readable_by_others(interpreter):
-        pytest.skip(f"{interpreter} is not readable by other users")
+    os.chown(data, 65534, 65534)
+    # Without this capability, the permissions of files apply to root.
+    unprivileged = ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"]
     done = subprocess.run(
-        [interpreter, "-c", program, data / "x"],
+        [*unprivileged, Cli.program(), "up", "--data-dir", data / "x"],
         capture_output=True,
         text=True,
         check=False,
@@ -138,19 +133,13 @@ def test_a_directory_of_another_user_is_reported(tmp_path: Path) -> None:
     assert "permission denied" in done.stderr
 
 
-def is_readable_by_others(path: Path) -> bool:
-    """Return whether other users can read the path and all of its parent directories."""
-    return all(parent.stat().st_mode & 0o005 == 0o005 for parent in path.resolve().parents)
-
-
 @contextmanager
 def mounted(place: Path, options: str) -> Iterator[Path]:
     """Mount a file system in memory, or skip the test."""
     place.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(place)]
-    done = subprocess.run(mount, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        pytest.skip(f"a file system cannot be mounted here: {done.stderr.strip()}")
+    require("mounts")
+    subprocess.run(mount, check=True)
     try:
         yield place
     finally:

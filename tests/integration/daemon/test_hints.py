@@ -8,8 +8,8 @@ import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
-import pytest
 from tests.support.cli import Cli
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,8 +41,8 @@ def test_after_a_full_disk_the_server_continues_on_the_same_data(
     place = tmp_path / "disk"
     place.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=1g", "tmpfs", str(place)]
-    if subprocess.run(mount, capture_output=True, check=False).returncode != 0:
-        pytest.skip("a file system cannot be mounted here")
+    require("mounts")
+    subprocess.run(mount, check=True)
     try:
         node.environment = {**node.environment, "DECUBE_NODE_DATA_DIR": str(place / "data")}
         node.ensure_started()

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import httpx2
-import pytest
 import yaml
 from tests.support.cluster_metrics import cluster_page
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -102,9 +101,7 @@ def test_prometheus_reads_the_alerts_and_scrapes_both_ports() -> None:
 
 
 def test_promtool_accepts_the_alerts() -> None:
-    tool = shutil.which("promtool")
-    if tool is None:
-        pytest.skip("promtool is not installed")
+    tool = require("promtool")
     command = [tool, "check", "config", MONITORING / "prometheus.yaml"]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert done.returncode == 0, done.stderr

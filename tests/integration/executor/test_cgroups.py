@@ -13,9 +13,7 @@ if TYPE_CHECKING:
     from tests.support.job_server import JobServer
 
 ROOT = Path("/sys/fs/cgroup")
-pytestmark = pytest.mark.skipif(
-    not (ROOT / "cgroup.controllers").exists(), reason="this system has no cgroup v2"
-)
+pytestmark = pytest.mark.requires("cgroup v2")
 
 
 def test_a_job_has_its_limits(server: JobServer, executor: ExecutorProcess) -> None:

@@ -11,6 +11,7 @@ from tests.support.executor import ExecutorProcess, is_alive, pid_in
 from tests.support.job_server import JobServer, job_server
 from tests.support.node import NodeProcess
 from tests.support.real_job_server import RealJobServer
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -137,8 +138,7 @@ def test_a_log_ends_at_its_limit_and_the_job_goes_on(server: JobServer) -> None:
 
 
 def test_limits_that_are_not_enforced_are_named(server: JobServer) -> None:
-    if Path("/sys/fs/cgroup/cgroup.controllers").exists():
-        pytest.skip("this system has cgroup v2")
+    require("cgroup v1")
     run = server.wait(server.submit("echo", "x", memory_bytes=1 << 30))
     note = b"[decube: the limits memory_bytes and cpus are not enforced: this system has no cgroup"
     assert run.log == note + b" v2]\nx\n"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -16,7 +15,7 @@ if TYPE_CHECKING:
 
     from tests.support.job_server import JobServer
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can do this")
+pytestmark = pytest.mark.requires("root")
 
 
 @pytest.fixture

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.pod_network import PORT, PodNetwork, ask, datagrams
+from tests.support.tools import require
 
 from decube.parts.orchestrator.agent.network.policy_plan import (
     LocalPod,
@@ -72,8 +72,7 @@ class Cluster:
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    if shutil.which("nft") is None:
-        pytest.skip("network policies need `apt-get install nftables`")
+    require("nft")
     made = Cluster()
     yield made
     made.network.close()

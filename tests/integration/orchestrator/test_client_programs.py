@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.loopback_only import LoopbackOnly
-from tests.support.orchestrator import PROGRAMS, Orchestrator
+from tests.support.orchestrator import Orchestrator
 from tests.support.peers import build_copier
 from tests.support.terminal import terminal
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -32,10 +33,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 
 def test_k9s_follows_pods(server: Orchestrator, tmp_path: Path) -> None:
-    if not (PROGRAMS / "k9s").exists():
-        pytest.skip("k9s is not installed: run `make kubernetes`")
     server.kubectl("create", "deployment", "first", "--image=a")
-    command = (str(PROGRAMS / "k9s"), "--command=pods", "--namespace=default", "--splashless")
+    command = (str(require("k9s")), "--command=pods", "--namespace=default", "--splashless")
     environment = {**server.client_environment(), "K9S_CONFIG_DIR": str(tmp_path / "k9s")}
     with terminal(command, environment, tmp_path / "screen") as screen:
         wait_until(lambda: "first-" in screen.text(), "k9s shows the pod")

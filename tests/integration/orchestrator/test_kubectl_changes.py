@@ -7,7 +7,8 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator import PROGRAMS, Orchestrator
+from tests.support.orchestrator import Orchestrator
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -39,7 +40,7 @@ def test_a_directory_is_compared_and_applied(server: Orchestrator, tmp_path: Pat
 
 def test_a_watch_shows_an_edit(server: Orchestrator) -> None:
     server.kubectl("create", "-f-", given=config_map("edited", "monday"))
-    kubectl, environment = PROGRAMS / "kubectl", server.client_environment()
+    kubectl, environment = require("kubectl"), server.client_environment()
     watch = [kubectl, "get", "cm/edited", "--watch", '-ojsonpath={.data.day}{"\\n"}']
     with subprocess.Popen(watch, env=environment, stdout=subprocess.PIPE, text=True) as watching:
         try:

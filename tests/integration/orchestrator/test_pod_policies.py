@@ -7,7 +7,8 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator import PROGRAMS, Orchestrator
+from tests.support.orchestrator import Orchestrator
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 def warnings(server: Orchestrator, *arguments: str, given: str = "") -> str:
     """Return what a successful command warns of."""
     return subprocess.run(
-        [PROGRAMS / "kubectl", *arguments],
+        [require("kubectl"), *arguments],
         input=given,
         capture_output=True,
         text=True,

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator import PROGRAMS, Orchestrator
+from tests.support.orchestrator import Orchestrator
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 HERE = Path(__file__).parent / "programs"
-PYTHON = PROGRAMS.parents[1] / "python" / "bin"
 GREETINGS = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -37,8 +37,7 @@ spec:
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
-    if not (PYTHON / "kopf").exists():
-        pytest.skip("the Python clients are not installed: run `make kubernetes`")
+    require("kopf")
     with Orchestrator(tmp_path_factory.mktemp("orchestrator")) as opened:
         opened.ensure_started()
         with opened.simulated_nodes(1):
@@ -48,7 +47,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 def test_the_client_understands_all_answers(server: Orchestrator) -> None:
     """The version of the server lacked fields, which the client refused."""
     done = subprocess.run(
-        [PYTHON / "python", HERE / "client.py"],
+        [require("kopf").with_name("python"), HERE / "client.py"],
         env=server.client_environment(),
         capture_output=True,
         text=True,
@@ -77,7 +76,7 @@ def test_an_operator_handles_objects(server: Orchestrator, tmp_path: Path) -> No
     }
     server.kubectl("create", "-f", "-", given=json.dumps(greeting))
     log = tmp_path / "log"
-    command = [PYTHON / "kopf", "run", HERE / "greeter.py", "--namespace=default"]
+    command = [require("kopf"), "run", HERE / "greeter.py", "--namespace=default"]
     with (
         log.open("wb") as output,
         subprocess.Popen(command, env=server.client_environment(), stderr=output) as operator,

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.integration.packaging.conftest import ROOT, install
 from tests.support.node import NodeProcess
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 pytestmark = pytest.mark.timeout(600)
 WHEEL_BYTES_MAX = 12 << 20
-NEWER_PYTHON = ROOT / "tools" / "peers" / "newer-python" / "bin" / "python"
 
 
 def test_one_small_wheel_supports_every_python_version(wheel: Path) -> None:
@@ -56,10 +56,10 @@ def test_the_installed_server_serves_rest_and_its_pages(installed: Path, tmp_pat
     require_pages(installed, tmp_path)
 
 
-@pytest.mark.skipif(not NEWER_PYTHON.exists(), reason="run `make newer-python` first")
+@pytest.mark.requires("newer Python")
 def test_a_newer_python_runs_the_same_server(wheel: Path, tmp_path: Path) -> None:
     """The container image has a newer Python than most tests, on which no server started."""
-    programs = install(wheel, tmp_path / "venv", NEWER_PYTHON)
+    programs = install(wheel, tmp_path / "venv", require("newer Python"))
     require_pages(programs, tmp_path)
 
 

@@ -9,7 +9,7 @@ import dns.exception
 import dns.resolver
 import pytest
 from tests.support.node import ServerProcess
-from tests.support.peers import installed
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -55,7 +55,7 @@ def test_names_of_the_store_are_answered(
         )
     )
     coredns = ServerProcess(
-        [str(installed("coredns")), "-conf", str(file)],
+        [str(require("coredns")), "-conf", str(file)],
         f"http://127.0.0.1:{health}/health",
         tmp_path / "coredns.log",
     )

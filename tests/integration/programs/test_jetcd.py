@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.peers import PEERS
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from tests.support.secured_port import SecuredPort
@@ -24,8 +24,8 @@ leader: second
 
 @pytest.mark.slow
 def test_the_second_client_waits_for_a_lock_and_an_election(port: SecuredPort) -> None:
-    if shutil.which("java") is None or not (SOURCE / "lib").exists():
-        pytest.skip("jetcd is not installed: it needs Java and Maven, then `make programs`")
+    require("java")
+    require("jetcd")
     password = port.add_user("jetcd", "jetcd/")
     account = (f"https://{port.address}", str(port.ca_file), "jetcd", password)
     done = subprocess.run(

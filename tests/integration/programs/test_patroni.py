@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 import yaml
 from tests.support.node import ServerProcess
-from tests.support.peers import installed
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -43,7 +43,7 @@ class Member(ServerProcess):
 
     def __init__(self, name: str, directory: Path, port: SecuredPort, password: str) -> None:
         self.name, self.database, api = name, free_port(), f"127.0.0.1:{free_port()}"
-        self.psql = installed("psql")
+        self.psql = require("psql")
         account = {"username": "postgres", "password": "postgres-secret"}
         config = {
             "scope": "demo",
@@ -74,7 +74,7 @@ class Member(ServerProcess):
         }
         self.file = directory / f"{name}.yml"
         self.file.write_text(yaml.safe_dump(config))
-        command = [*MACHINE, str(installed("patroni")), str(self.file)]
+        command = [*MACHINE, str(require("patroni")), str(self.file)]
         super().__init__(command, f"http://{api}/health", directory / f"{name}.log")
         self.status_url = f"http://{api}/cluster"
 
@@ -96,7 +96,7 @@ class Member(ServerProcess):
 
     def patronictl(self, *command: str) -> None:
         """Run an administrator's command, which may fail."""
-        line = [str(installed("patronictl")), f"--config-file={self.file}", *command]
+        line = [str(require("patronictl")), f"--config-file={self.file}", *command]
         subprocess.run(line, capture_output=True, check=False, timeout=60)
 
 

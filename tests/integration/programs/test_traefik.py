@@ -10,7 +10,7 @@ import pytest
 import yaml
 from tests.support.http_server import responding, send
 from tests.support.node import ServerProcess
-from tests.support.peers import installed
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -44,7 +44,7 @@ def test_routes_follow_the_keys(
     file = tmp_path / "traefik.yml"
     file.write_text(yaml.safe_dump(configuration))
     traefik = ServerProcess(
-        [str(installed("traefik")), f"--configfile={file}"],
+        [str(require("traefik")), f"--configfile={file}"],
         f"http://{health}/ping",
         tmp_path / "traefik.log",
     )

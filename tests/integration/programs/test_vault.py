@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import httpx2
 import pytest
 from tests.support.node import ServerProcess
-from tests.support.peers import installed
+from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
@@ -44,7 +44,7 @@ def test_secrets_survive_a_restart_of_the_store(
     file = tmp_path / "vault.hcl"
     file.write_text(CONFIGURATION.format(port=port, password=password, address=address))
     vault = ServerProcess(
-        [str(installed("vault")), "server", f"-config={file}"],
+        [str(require("vault")), "server", f"-config={file}"],
         f"http://{address}/v1/sys/seal-status",
         tmp_path / "vault.log",
     )

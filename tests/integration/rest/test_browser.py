@@ -2,29 +2,25 @@
 
 from __future__ import annotations
 
-import shutil
 from typing import TYPE_CHECKING
 
 import pytest
 from playwright.async_api import async_playwright
 from tests.support.prefix_proxy import prefix_proxy
-
-from decube.serving.rest.docs import STATIC
+from tests.support.tools import require
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi
 
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
-
-@pytest.mark.skipif(CHROMIUM is None, reason="there is no chromium: apt install chromium")
-@pytest.mark.skipif(not (STATIC / "swagger-ui.css").is_file(), reason="run `make build` first")
+@pytest.mark.requires("chromium", "Swagger UI")
 async def test_a_visitor_creates_a_pod_from_the_docs_page(api: RestApi) -> None:
     """Below a prefix the page stayed empty, and "Try it out" sent a body that was refused."""
     async with prefix_proxy(api.address) as url, async_playwright() as playwright:
         # Chromium's own sandbox does not work for root and in containers.
         browser = await playwright.chromium.launch(
-            executable_path=CHROMIUM, args=["--no-sandbox", "--disable-background-networking"]
+            executable_path=require("chromium"),
+            args=["--no-sandbox", "--disable-background-networking"],
         )
         page = await browser.new_page()
         problems: list[str] = []

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 from tests.integration.rest.test_pods import PODS, create, refusal
 from tests.support.api import ANY_PORT, NODE, rest_api
+from tests.support.tools import require
 
 from decube.cli.commands import app
 from decube.daemon.api.page import COMMANDS
@@ -220,8 +221,7 @@ async def test_the_docs_page_needs_no_other_site(api: RestApi) -> None:
 
 
 async def test_the_docs_page_has_the_files_of_the_build(api: RestApi) -> None:
-    if not (STATIC / "swagger-ui-bundle.js").is_file():
-        pytest.skip("run `make build` first")
+    require("Swagger UI")
     for name in ASSETS:
         answer = await api.client.get(f"/docs/{name}")
         assert answer.content == (STATIC / name).read_bytes()

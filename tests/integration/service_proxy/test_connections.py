@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.pod_network import Pod, PodNetwork, ask, datagrams
 from tests.support.services import ADDRESS, changes, endpoint, node, service, slice_of
+from tests.support.tools import require
 
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
 from decube.parts.orchestrator.service_proxy.programs import commit, has_table, remove_rules
@@ -62,8 +62,8 @@ class Cluster:
 
 @pytest.fixture(scope="module")
 def machines() -> Iterator[Cluster]:
-    if shutil.which("nft") is None or shutil.which("conntrack") is None:
-        pytest.skip("services need `apt-get install nftables conntrack`")
+    require("nft")
+    require("conntrack")
     made = Cluster()
     yield made
     made.network.close()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 import subprocess
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.loopback_only import LoopbackOnly
 from tests.support.services import changes, endpoint, node, service, slice_of
+from tests.support.tools import require
 
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.service_proxy.elements import can_change, encode
@@ -26,8 +26,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def machine() -> Iterator[LoopbackOnly]:
-    if shutil.which("nft") is None:
-        pytest.skip("services need `apt-get install nftables`")
+    require("nft")
     made = LoopbackOnly()
     yield made
     made.close()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -11,6 +10,7 @@ import pytest
 from tests.support.orchestrator import Orchestrator
 from tests.support.pod_network import PodNetwork, ask
 from tests.support.services import ADDRESS, endpoint, node, service, slice_of
+from tests.support.tools import require
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.kubernetes.following import Follower
@@ -36,8 +36,8 @@ SERVICES = Resource("v1", "services")
 
 @pytest.fixture
 def network() -> Iterator[PodNetwork]:
-    if shutil.which("nft") is None:
-        pytest.skip("services need `apt-get install nftables conntrack`")
+    require("nft")
+    require("conntrack")
     made = PodNetwork()
     yield made
     made.close()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -22,7 +21,7 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="/proc exists only on Linux")
+@pytest.mark.requires("transparent huge pages")
 def test_a_process_with_a_store_disables_huge_pages() -> None:
     """With huge pages, idle connections need much more memory."""
     done = subprocess.run(
@@ -30,6 +29,4 @@ def test_a_process_with_a_store_disables_huge_pages() -> None:
     )
     assert done.returncode == 0, done.stderr
     status = dict(line.split(":\t", 1) for line in done.stdout.splitlines() if ":\t" in line)
-    if "THP_enabled" not in status:
-        pytest.skip("this kernel does not report whether a process uses huge pages")
     assert status["THP_enabled"] == "0"

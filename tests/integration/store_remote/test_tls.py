@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from typing import TYPE_CHECKING
 
@@ -10,7 +9,8 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from tests.support.node import ServerProcess
-from tests.support.peers import peer
+from tests.support.peers import etcd_of
+from tests.support.tools import require
 from tools.ports import free_port
 
 from decube.kit.errors import Invalid, Unavailable
@@ -44,9 +44,7 @@ class Authority:
 
     @staticmethod
     def _make(*arguments: str | Path) -> None:
-        openssl = shutil.which("openssl")
-        if openssl is None:
-            pytest.skip("openssl is not installed")
+        openssl = require("openssl")
         curve = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2")
         subprocess.run([openssl, "req", *curve, *arguments], check=True, capture_output=True)
 
@@ -78,7 +76,7 @@ class TlsEtcd(ServerProcess):
         client, peers, plain = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.endpoint = f"https://{client}"
         command = [
-            peer("server"),
+            etcd_of("3.7"),
             f"--data-dir={directory / 'etcd'}",
             f"--listen-client-urls=https://{client}",
             f"--advertise-client-urls=https://{client}",

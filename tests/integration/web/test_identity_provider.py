@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
 from typing import TYPE_CHECKING
@@ -15,6 +14,7 @@ from tests.support.cli import Cli
 from tests.support.node import NodeProcess
 from tests.support.oidc_provider import CLIENT, SECRET, oidc_provider
 from tests.support.prefix_proxy import prefix_proxy
+from tests.support.tools import require
 
 from decube.kit.addresses import parse_address
 
@@ -25,8 +25,7 @@ if TYPE_CHECKING:
     from playwright.async_api import Page
     from tests.support.oidc_provider import OidcProvider
 
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no chromium: apt install chromium")
+pytestmark = pytest.mark.requires("chromium")
 
 
 def configured(provider: OidcProvider, directory: Path) -> Path:
@@ -70,7 +69,8 @@ async def visiting(url: str, addresses: list[str]) -> AsyncIterator[Page]:
     """Open a page, and note each address that the browser shows."""
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(
-            executable_path=CHROMIUM, args=["--no-sandbox", "--disable-background-networking"]
+            executable_path=require("chromium"),
+            args=["--no-sandbox", "--disable-background-networking"],
         )
         context = await browser.new_context(ignore_https_errors=True)
         page = await context.new_page()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import pyrage
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
@@ -13,8 +14,6 @@ from decube.archives.encryption import DecryptionKeys
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
-
-pyrage = pytest.importorskip("pyrage")
 
 
 def age_key() -> str:

@@ -22,8 +22,6 @@ from decube.kit.exit_codes import ExitCode, StartFailure
 if TYPE_CHECKING:
     from pathlib import Path
 
-AS_ROOT = os.geteuid() == 0
-
 
 def test_a_user_without_a_home_gets_the_system_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -165,7 +163,7 @@ def test_a_file_instead_of_the_directory_is_reported(tmp_path: Path) -> None:
     assert caught.value.exit_code == ExitCode.DATA_DIRECTORY_NOT_WRITABLE
 
 
-@pytest.mark.skipif(AS_ROOT, reason="root may write everywhere")
+@pytest.mark.requires("a user other than root")
 def test_a_directory_of_another_user_is_reported(tmp_path: Path) -> None:
     tmp_path.chmod(0o500)
     with pytest.raises(StartFailure, match="permission denied") as caught:

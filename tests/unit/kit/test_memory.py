@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import platform
 import subprocess
 import sys
 
@@ -52,7 +51,7 @@ def growth_mib(program: str) -> int:
     return int(subprocess.check_output([sys.executable, "-c", whole]))
 
 
-pytestmark = pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="others have no settings")
+pytestmark = pytest.mark.requires("glibc")
 
 
 def test_large_blocks_are_returned_to_the_system() -> None:
