@@ -11,8 +11,11 @@ import hashlib
 import hmac
 import secrets
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
+import msgspec
+
+from decube.access.users import User
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.kinds import kind_of
@@ -30,6 +33,14 @@ _NAMESPACE: Final = "kube-system"
 _START: Final = "node-token-"
 _TYPE: Final = "decube.io/node-token"
 TTL_S_MAX: Final = 7 * 24 * 3600
+
+
+class _StoredToken(msgspec.Struct):
+    """The data of a token's Secret."""
+
+    hash: str
+    expires: Annotated[datetime, msgspec.Meta(tz=True)]
+    node: str
 
 
 class JoinTokens:
@@ -62,32 +73,50 @@ class JoinTokens:
         token_id, _, rest = token.partition(".")
         secret, _, _ = rest.partition(".")
         found = await self._known.get(_SECRETS, _NAMESPACE, f"{_START}{token_id}")
-        texts = {} if found is None or found.get("type") != _TYPE else _texts(found)
-        if not hmac.compare_digest(texts.get("hash", ""), _hash(secret)):
+        stored = None if found is None else _read(found)
+        if stored is None or not hmac.compare_digest(stored.hash.encode(), _hash(secret).encode()):
             raise Refused("Unauthorized", "the token is not valid")
-        if datetime.fromisoformat(texts["expires"]) <= self._clock.now():
+        if stored.expires <= self._clock.now():
             text = "the token has expired: create another with `decube nodes token create`"
             raise Refused("Unauthorized", text)
-        if texts["node"] not in ("", node):
-            raise Refused("Forbidden", f'the token is only for a node named "{texts["node"]}"')
+        if stored.node not in ("", node):
+            raise Refused("Forbidden", f'the token is only for a node named "{stored.node}"')
         if await self._known.get(_NODES, "", node) is not None:
             text = f'node "{node}" exists: delete it first, or give this machine another name'
             raise Refused("AlreadyExists", text)
 
     async def _remove_expired(self) -> None:
         for item in await self._known.all(_SECRETS, _NAMESPACE):
-            if item.get("type") != _TYPE:
-                continue
-            if datetime.fromisoformat(_texts(item)["expires"]) <= self._clock.now():
+            stored = _read(item)
+            if stored is not None and stored.expires <= self._clock.now():
                 options = DeleteOptions(preconditions={"uid": item["metadata"]["uid"]})
                 name = item["metadata"]["name"]
                 await self._resources.delete(_SECRETS, _NAMESPACE, name, options)
+
+
+def is_join_token(secret: Object) -> bool:
+    """Return whether a Secret has the type of a token. Only administrators may write those."""
+    return secret.get("type") == _TYPE
+
+
+def holder_of(token: str) -> User:
+    """Return the user of a valid token for the audit log, named as with Kubernetes' tokens."""
+    token_id = token.partition(".")[0]
+    name, groups = f"system:bootstrap:{token_id}", ("system:bootstrappers",)
+    return User(name=name, groups=groups, method="token", credential=token_id)
 
 
 def _hash(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
-def _texts(item: Object) -> dict[str, str]:
-    data = item.get("data", {})
-    return {name: base64.b64decode(value).decode() for name, value in data.items()}
+def _read(secret: Object) -> _StoredToken | None:
+    """Return the token in a Secret; None for other Secrets, and for malformed data."""
+    if not is_join_token(secret):
+        return None
+    try:
+        data = secret.get("data", {})
+        texts = {name: base64.b64decode(value).decode() for name, value in data.items()}
+        return msgspec.convert(texts, _StoredToken)
+    except ValueError:
+        return None

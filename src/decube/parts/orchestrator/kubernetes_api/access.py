@@ -6,10 +6,12 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, cast
 
+from decube.access.authorization.rules import ALL
 from decube.access.guard import Presented
 from decube.access.permissions import Attributes, Permission
 from decube.access.users import OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
+from decube.parts.orchestrator.identity.join_tokens import is_join_token
 from decube.parts.orchestrator.kubernetes_api.impersonation import HEADERS, impersonated
 from decube.parts.orchestrator.resources.errors import Refused, denial, forbidden
 from decube.parts.orchestrator.resources.kinds import kind_of
@@ -35,6 +37,7 @@ _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
+_EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
 _ONE_NAME: Final = re.compile(r"metadata\.name==?([^=]+)")
 
 
@@ -47,7 +50,7 @@ class Access:
         self._accounts = accounts
 
     async def user_of(self, request: Incoming) -> User:
-        """Return who sends a request, or for whom it is sent. Raises `Refused`."""
+        """Authenticate a request, and set and return its `user`. Raises `Refused`."""
         authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
         certificate = None if authorization else certificate_of(scope)
         presented = Presented(authorization, certificate, address_of(scope))
@@ -55,7 +58,11 @@ class Access:
             user = OWNER if is_owner(scope) else await self._user_of(presented)
         except Unauthenticated as error:
             raise Refused("Unauthorized", error.message) from error
-        return impersonated(self._guard, user, request) if request.has_any(HEADERS) else user
+        request.user = user
+        if request.has_any(HEADERS):
+            request.user = impersonated(self._guard, user, request)
+            request.impersonator = user
+        return request.user
 
     async def _user_of(self, presented: Presented) -> User:
         """Return the service account or another user. Raises `Unauthenticated`."""
@@ -95,6 +102,22 @@ class Access:
         text = f'user not permitted to approve requests with signerName "{signer}"'
         kind = kind_of(request["apiVersion"], request["kind"])
         raise forbidden(kind, request["metadata"]["name"], text)
+
+    def check_may_issue_join_tokens(self, user: User) -> None:
+        """Check that a user is an administrator, since a token is an identity. Raises `Refused`."""
+        try:
+            self._guard.check(user, _EVERYTHING)
+        except (Denied, Unauthenticated) as error:
+            text = (
+                f'User "{user.name}" cannot issue credentials for nodes: that needs the role '
+                "cluster-admin"
+            )
+            raise Refused("Forbidden", text) from error
+
+    async def check_secret(self, user: User, secret: Object, _: Object | None) -> None:
+        """Keep users who may write Secrets from writing a join token. Raises `Refused`."""
+        if is_join_token(secret):
+            self.check_may_issue_join_tokens(user)
 
     def check_path(self, user: User, request: Incoming) -> None:
         """Check a request that is not about objects. Raises `Refused`."""

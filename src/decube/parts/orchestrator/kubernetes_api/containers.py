@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
 from decube.access.users import ADMINISTRATORS
-from decube.parts.orchestrator.identity.node_certificates import NODE_PREFIX
+from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.kubernetes_api.answers import Pieces, Stream
 from decube.parts.orchestrator.kubernetes_api.links import pass_on
 from decube.parts.orchestrator.kubernetes_api.proxying import Proxy, proxied_path
@@ -103,7 +103,7 @@ class Containers:
         GET  NODE/policy-addresses   the addresses that the policies of its pods mean
         """
         node, _, rest = request.path.removeprefix(ROOT).partition("/")
-        if user.name != f"{NODE_PREFIX}{node}" and ADMINISTRATORS not in user.groups:
+        if (not node or node_of(user) != node) and ADMINISTRATORS not in user.groups:
             raise Refused("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
         if (request.method, rest) == ("GET", "tasks"):
             return Pieces(self._links.tasks(node), is_endless=True)

@@ -28,7 +28,11 @@ class Incoming:
         self.path = scope["raw_path"].decode("latin-1").partition("?")[0]
         self.query = query_of(scope["query_string"])
         self.user: User | None = None
-        """Who sends the request, once that is known."""
+        """The user whose permissions apply, once that is known."""
+        self.impersonator: User | None = None
+        """The authenticated user, if it impersonates `user`."""
+        self.object_name = ""
+        """The name of the object for the audit log, if the path lacks it."""
         self.target: Target | None = None
         """What the request is about, once its user is known."""
         # The last one of each name.

@@ -1,7 +1,7 @@
 """The requests by which nodes join the cluster, below `/decube/v1/`.
 
 GET  authority           the certificate that agents trust; for everybody
-POST node-tokens         a token for a new node; for who may create nodes
+POST node-tokens         a token for a new node; for administrators
 POST node-certificates   a certificate for a node with a token, or for itself
 """
 
@@ -11,13 +11,11 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from decube.parts.orchestrator.identity.join_tokens import TTL_S_MAX, JoinTokens
+from decube.parts.orchestrator.identity.join_tokens import TTL_S_MAX, JoinTokens, holder_of
 from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, json_answer
-from decube.parts.orchestrator.kubernetes_api.request import Target
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 from decube.parts.orchestrator.resources.formats import subdomain
-from decube.parts.orchestrator.resources.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -30,7 +28,6 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 ROOT: Final = "/decube/v1/"
 _CREATED: Final = 201
-_NODES: Final = kind_of("v1", "Node")
 
 
 class _TokenRequest(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
@@ -65,14 +62,15 @@ class Joining:
         if what == ("GET", "authority"):
             return Answer(200, self._certificates.authority, b"application/x-pem-file")
         if what == ("POST", "node-tokens"):
-            user = await self._access.user_of(request)
-            self._access.check(user, Target(_NODES, "create"))
+            self._access.check_may_issue_join_tokens(await self._access.user_of(request))
             wanted = _read(await request.body(), _TokenRequest)
             if not 1 <= wanted.ttl_seconds <= TTL_S_MAX:
                 raise bad_request(f"ttlSeconds must be from 1 to {TTL_S_MAX}")
             if wanted.node:
                 _check_name(wanted.node)
-            return json_answer(await self._tokens.create(wanted.node, wanted.ttl_seconds), _CREATED)
+            created = await self._tokens.create(wanted.node, wanted.ttl_seconds)
+            request.object_name = holder_of(created["token"]).credential
+            return json_answer(created, _CREATED)
         if what == ("POST", "node-certificates"):
             return await self._certify(request)
         raise Refused("NotFound", "the server could not find the requested resource")
@@ -80,14 +78,19 @@ class Joining:
     async def _certify(self, request: Incoming) -> Answer:
         wanted = _read(await request.body(), _CertificateRequest)
         _check_name(wanted.node)
+        request.object_name = wanted.node
         scheme, _, token = request.header(b"authorization").partition(" ")
         if scheme.lower() == "bearer":
             await self._tokens.check(token.strip(), wanted.node)
+            request.user = holder_of(token.strip())
         else:
             user = await self._access.user_of(request)
             if node_of(user) != wanted.node:
                 text = f'"{user.name}" cannot get a certificate of node "{wanted.node}"'
                 raise Refused("Forbidden", text)
+            if request.impersonator is not None:
+                # The certificate would outlive the permission to impersonate.
+                self._access.check_may_issue_join_tokens(request.impersonator)
         made = self._certificates.sign(wanted.node, wanted.request, self._clock.now())
         return json_answer({"certificate": made}, _CREATED)
 

@@ -48,6 +48,10 @@ _OWN: Final[Mapping[str, frozenset[tuple[str, str]]]] = {
     ),
 }
 """What an agent does with the object that has its name."""
+_OWN_PODS: Final = frozenset(
+    {("get", ""), ("delete", ""), ("update", "status"), ("patch", "status"), ("create", "eviction")}
+)
+"""What an agent does with the pods of its node."""
 _WRITTEN: Final = frozenset(
     {
         ("persistentvolumeclaims", "patch", "status"),
@@ -93,19 +97,17 @@ class NodeAccess:
 
     def _is_about_own_pods(self, node: str, target: Target, query: Mapping[str, str]) -> bool:
         if not target.name:
-            selects_own = f"spec.nodeName={node}" in query.get("fieldSelector", "").split(",")
+            selector = query.get("fieldSelector", "")
+            # An escaped comma does not end a term.
+            selects_own = "\\" not in selector and f"spec.nodeName={node}" in selector.split(",")
             return target.verb in ("list", "watch") and selects_own
+        if (target.verb, target.subresource) not in _OWN_PODS:
+            return False
         entry = self._feeds.of(_PODS).cache.get(_PODS.key(*target.place))
         if entry is None:
-            return target.verb in ("get", "delete", "patch")  # the answer is that it is gone
-        is_allowed = (target.verb, target.subresource) in (
-            ("get", ""),
-            ("delete", ""),
-            ("update", "status"),
-            ("patch", "status"),
-            ("create", "eviction"),
-        )
-        return is_allowed and entry.view.spec.node_name == node
+            # The response is that it is gone. If it is only new, admission checks its node.
+            return target.verb in ("get", "delete", "patch")
+        return entry.view.spec.node_name == node
 
     def _is_needed(self, node: str, target: Target, query: Mapping[str, str]) -> bool:
         """Return whether a pod of the node refers to an object."""

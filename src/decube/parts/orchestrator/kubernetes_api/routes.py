@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
     from decube.parts.orchestrator.resources.known import Known
     from decube.parts.orchestrator.resources.node_leases import NodeLeases
+    from decube.parts.orchestrator.resources.options import WriteOptions
     from decube.parts.orchestrator.resources.service import Resources
     from decube.parts.orchestrator.usage.reports import Usage
 
@@ -132,7 +133,7 @@ class Routes:
             return found
         if request.path.startswith(JOINING):
             return await self._about_nodes(request)
-        user = request.user = await self._access.user_of(request)
+        user = await self._access.user_of(request)
         target = target_of(self._catalogue, request.method, request.path, request.query)
         if target is None:
             # It can be about a definition that has just been created.
@@ -162,7 +163,7 @@ class Routes:
     async def _about_nodes(self, request: Incoming) -> Answer | Pieces | Stream:
         """Answer agents, and machines that want to join."""
         if request.path.startswith(AGENTS):
-            user = request.user = await self._access.user_of(request)
+            user = await self._access.user_of(request)
             return await self._containers.serve_agent(user, request)
         return await self._joining.answer(request)
 
@@ -171,13 +172,20 @@ class Routes:
             self._access.check(user, target._replace(verb="create"))
         return await self._containers.answer(target, request)
 
-    async def _write(self, target: Target, request: Incoming, user: User) -> Answer | Pieces:
-        content, content_type = await request.body(), request.header(b"content-type")
+    def _write_options(self, target: Target, request: Incoming, user: User) -> WriteOptions:
+        """Return the options of a write, with the permission checks that need its content."""
         options = write_options(target, request.query, request.header(b"user-agent"))
         options.user = user
         options.check_create = lambda: self._access.check(user, target._replace(verb="create"))
         if target.kind.group == ROLES and ADMINISTRATORS not in user.groups:
             options.check_grant = partial(self._grants.check, user)
+        elif target.kind.title == "secrets":
+            options.check_grant = partial(self._access.check_secret, user)
+        return options
+
+    async def _write(self, target: Target, request: Incoming, user: User) -> Answer | Pieces:
+        content, content_type = await request.body(), request.header(b"content-type")
+        options = self._write_options(target, request, user)
         if target.subresource == "approval":
             stored = await self._resources.get(target.kind, *target.place)
             self._access.check_approval(user, stored)

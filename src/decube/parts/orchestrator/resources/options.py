@@ -20,7 +20,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     `subresource` is the part of the object that is written. `is_applied`: the object has its
     managed fields already. `is_forced`: an apply takes fields from other managers. `check_create`
     raises `Refused` if an apply must not create the object, and `check_grant` if the user must not
-    write this role or binding in place of the stored one.
+    write this role, binding or credential in place of the stored one.
     """
 
     user: User | None = None

@@ -75,3 +75,12 @@ async def test_tokens_are_limited(api: OwnApi) -> None:
         "late": "the token has expired: create another with `decube nodes token create`",
     }
     assert "cannot be read" in texts["request"]
+
+
+async def test_a_malformed_token_does_not_stop_the_others(api: OwnApi) -> None:
+    """Creating any token failed with an internal error until the Secret was deleted."""
+    metadata = {"name": "node-token-bad", "namespace": "kube-system"}
+    secret = {"metadata": metadata, "type": "decube.io/node-token", "data": {"hash": "/w=="}}
+    await api.resources.create(kind_of("v1", "Secret"), secret, WriteOptions())
+    assert (await join(api, "bad.x.y")).status == 401
+    assert (await join(api, await token(api))).status == 201

@@ -75,6 +75,8 @@ def _fault_of_node(node: str, item: Object, old: Object | None) -> str:
 def _fault_of_pod(node: str, request: AdmissionRequest) -> str:
     """Return why an agent may not write a pod like this. Labels decide about its Services."""
     item, part = request.item or {}, request.client.subresource
+    if request.old is not None and request.old["spec"].get("nodeName") != node:
+        return f'node "{node}" can only modify pods with spec.nodeName set to itself'
     if part == "status" and _differs("labels", item, request.old):
         return f'node "{node}" cannot update labels through pod status'
     return _fault_of_mirror(node, item) if request.operation == "CREATE" and not part else ""
