@@ -3,34 +3,42 @@
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from decube.cli.failures import report
 from decube.cli.standard_input import read_input
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.text_files import decode
 
 if TYPE_CHECKING:
-    from decube.kit.yaml_documents import Loader
+    from decube.kit.yaml_values import Dialect, RepeatedKey
 
 
 def read_documents(
-    file: Path, *, as_texts: bool = False, loader: "Loader | None" = None
+    file: Path, dialect: "Dialect | None" = None, *, repeated: "list[RepeatedKey] | None" = None
 ) -> tuple[str, list[Any]]:
     """Return the name of a file for messages, and its documents; `-` is standard input.
 
-    With `as_texts`, values are texts as they were typed.
-
-    Raises `Invalid`.
+    The other arguments are those of `parse_documents`. Raises `Invalid`.
     """
-    from decube.kit.yaml_documents import YamlError, parse_documents
+    from decube.kit.yaml_documents import SETTINGS, YamlError, parse_documents
 
     name = "standard input" if str(file) == "-" else str(file)
     try:
         content = read_input() if str(file) == "-" else file.read_bytes()
-        if loader is not None:
-            return name, parse_documents(decode(content), loader=loader)
-        return name, parse_documents(decode(content), as_texts=as_texts)
+        return name, parse_documents(decode(content), dialect or SETTINGS, repeated=repeated)
     except OSError as error:
         raise Invalid(f"cannot read {name}: {system_reason(error)}", field="file") from error
     except YamlError as error:
         raise Invalid(f"{name} is neither YAML nor JSON: {error}", field="file") from error
     except ValueError as error:
         raise Invalid(f"cannot read {name}: {error}", field="file") from error
+
+
+def read_manifests(file: Path) -> tuple[str, list[Any]]:
+    """Read a file with Kubernetes' objects as kubectl does, but warn of repeated keys."""
+    from decube.kit.manifest_yaml import KUBECTL
+
+    repeated: list[RepeatedKey] = []
+    name, documents = read_documents(file, KUBECTL, repeated=repeated)
+    for key in repeated:
+        report(f'warning: {name}:{key.line}: the key "{key.name}" is there twice; the last counts')
+    return name, documents

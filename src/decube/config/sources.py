@@ -7,7 +7,7 @@ without the keys' types: unknown names, and sections that are not sections.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.config.keys import ENVIRONMENT_PREFIX, keys, nearest, sections
 from decube.config.platform_variables import injected
@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from pathlib import Path
 
-    import yaml
+    from decube.kit.yaml_documents import Scalar
+    from decube.kit.yaml_values import RepeatedKey
 
 # Variables of client commands, which `decube up` ignores.
 CLIENT_VARIABLES: Final = {
@@ -50,10 +51,9 @@ def read_file(path: Path) -> Source:
 
     Raises `Invalid` if the file cannot be read or is not YAML.
     """
-    import yaml  # noqa: PLC0415 - a start without a file does not need it
-
+    # A start without a file does not need these.
     from decube.config.octavius import is_octavius  # noqa: PLC0415
-    from decube.kit.yaml_documents import reason_of, with_plain_spaces  # noqa: PLC0415
+    from decube.kit.yaml_documents import SCALARS, YamlError, parse_document  # noqa: PLC0415
 
     try:
         text = read_text(path)
@@ -65,17 +65,17 @@ def read_file(path: Path) -> Source:
         ) from error
     except ValueError as error:
         raise Invalid(f"{path}: {error}", field="config") from error
+    repeated: list[RepeatedKey] = []
     try:
-        root = yaml.compose(with_plain_spaces(text), Loader=yaml.SafeLoader)
-    except yaml.YAMLError as error:
-        raise Invalid(f"{path} is not valid YAML: {reason_of(error)}", field="config") from error
+        root = parse_document(text, SCALARS, repeated=repeated)
+    except YamlError as error:
+        raise Invalid(f"{path} is not valid YAML: {error}", field="config") from error
     source = Source()
-    if isinstance(root, yaml.MappingNode) and is_octavius(
-        {str(key.value) for key, _ in root.value}
-    ):
+    if isinstance(root, dict) and is_octavius(set(root)):
         _read_octavius(source, path, root)
-    elif root is not None:
-        _read_section(source, path, "", root)
+    else:
+        source.problems += [f"{key.path}: given twice ({path}:{key.line})" for key in repeated]
+        _read_section(source, path, "", root, line=1)
     return source
 
 
@@ -109,71 +109,47 @@ def read_flags(flags: Iterable[tuple[str, str, str]]) -> Source:
     return source
 
 
-def _read_section(source: Source, path: Path, prefix: str, node: yaml.Node) -> None:
-    import yaml  # noqa: PLC0415
-
-    where = f"{path}:{node.start_mark.line + 1}"
-    if _is_null(node):
+def _read_section(source: Source, path: Path, prefix: str, section: object, *, line: int) -> None:
+    if section is None:
         return
-    if not isinstance(node, yaml.MappingNode):
+    if not isinstance(section, dict):
         name = prefix.removesuffix(".") or "the file"
-        source.problems.append(f"{name}: expected keys with values ({where})")
+        source.problems.append(f"{name}: expected keys with values ({path}:{line})")
         return
-    seen: set[str] = set()
-    for name_node, value_node in node.value:
-        name = str(name_node.value)
-        full = prefix + name
-        where = f"{path}:{name_node.start_mark.line + 1}"
-        if name in seen:
-            source.problems.append(f"{full}: given twice ({where})")
-        elif full in sections():
-            _read_section(source, path, full + ".", value_node)
+    for key, value in section.items():
+        full, where = prefix + key, f"{path}:{key.line}"
+        if full in sections():
+            _read_section(source, path, full + ".", value, line=key.line)
         elif full not in keys():
             hint = _did_you_mean(full, [*keys(), *sections()])
             source.problems.append(f"{full}: no such setting ({where}){hint}")
-        elif not _is_null(value_node):
+        elif value is not None:
             try:
-                source.given[full] = Given(_texts(value_node), where, in_file=True)
+                texts = tuple(map(_text, value)) if isinstance(value, list) else _text(value)
+                source.given[full] = Given(texts, where, in_file=True)
             except ValueError as error:
                 source.problems.append(f"{full}: {error} ({where})")
-        seen.add(name)
 
 
-def _read_octavius(source: Source, path: Path, root: yaml.MappingNode) -> None:
+def _read_octavius(source: Source, path: Path, root: dict[Scalar, Any]) -> None:
     from decube.config.octavius import translated  # noqa: PLC0415
 
     try:
         source.given = translated(
-            {
-                str(name.value): Given(_text(value), f"{path}:{name.start_mark.line + 1}")
-                for name, value in root.value
-            }
+            {str(key): Given(_text(value), f"{path}:{key.line}") for key, value in root.items()}
         )
     except ValueError as error:
         source.problems.append(f"{path}: {error}")
 
 
-def _texts(node: yaml.Node) -> str | tuple[str, ...]:
-    """Return the text of a value, or of each item of a list. Raises `ValueError`."""
-    import yaml  # noqa: PLC0415
-
-    if isinstance(node, yaml.SequenceNode):
-        return tuple(_text(item) for item in node.value)
-    return _text(node)
-
-
-def _text(node: yaml.Node) -> str:
-    import yaml  # noqa: PLC0415
-
-    if not isinstance(node, yaml.ScalarNode) or _is_null(node):
+def _text(value: Scalar | list[Any] | dict[Scalar, Any] | None) -> str:
+    """Return a value as it was typed. Raises `ValueError`."""
+    if value is None or isinstance(value, list | dict):
         raise ValueError("expected a text or a number")
-    if not node.tag.startswith(_YAML_TAG) or node.tag == _YAML_TAG + "binary":
-        raise ValueError(f"the YAML tag {node.tag} is not supported")
-    return str(node.value)
-
-
-def _is_null(node: yaml.Node) -> bool:
-    return bool(node.tag == _YAML_TAG + "null")
+    is_standard = value.tag in ("", "!") or value.tag.startswith(_YAML_TAG)
+    if not is_standard or value.tag == _YAML_TAG + "binary":
+        raise ValueError(f"the YAML tag {value.tag} is not supported")
+    return str(value)
 
 
 def _did_you_mean(wrong: str, valid: Iterable[str], prefix: str = "") -> str:

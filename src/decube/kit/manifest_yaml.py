@@ -1,39 +1,122 @@
-"""YAML as kubectl reads it.
+"""Manifests as kubectl reads them: `yaml.v2` resolves scalars, and `sigs.k8s.io/yaml` makes JSON.
 
-PyYAML has other rules for plain values: `22:22` is a number to the base of 60, `2026-01-01` a date,
-and `1e3` a text. In manifests these are ports, labels and quantities.
+`22:22` and `2026-01-01` are texts, `y` is true, and `1e3` is the integer 1000. A key is resolved
+too and then printed, so the key `on` is `true`.
 """
 
+from __future__ import annotations
+
+import math
 import re
+import struct
 from typing import Any, Final
 
-import yaml
+from decube.kit.document_limits import DIGITS_MAX, abridged
+from decube.kit.go_base64 import decode_base64
+from decube.kit.yaml_events import TAG
+from decube.kit.yaml_values import Dialect
 
-_TAG: Final = "tag:yaml.org,2002:"
-_OTHER: Final = {f"{_TAG}{name}" for name in ("timestamp", "value", "int", "float")}
-_INT: Final = re.compile(r"[-+]?(?:0b[01_]+|0o?[0-7_]+|0x[0-9a-fA-F_]+|0|[1-9][0-9_]*)$")
-_FLOAT: Final = re.compile(
-    r"[-+]?(?:\.[0-9]+|[0-9]+\.[0-9]*|[0-9]+(?=[eE]))(?:[eE][-+]?[0-9]+)?$"
-    r"|[-+]?\.(?:inf|Inf|INF)$|\.(?:nan|NaN|NAN)$"
-)
+_WORDS: Final[dict[str, Any]] = {
+    spelling: value
+    for value, words in (
+        (True, ("y", "yes", "true", "on")),
+        (False, ("n", "no", "false", "off")),
+        (None, ("", "~", "null")),
+        (math.inf, (".inf", "+.inf")),
+        (-math.inf, ("-.inf",)),
+    )
+    for word in words
+    for spelling in (word, word.title(), word.upper())
+} | dict.fromkeys((".nan", ".NaN", ".NAN"), math.nan)
+_INTEGER: Final = re.compile(r"[-+]?(?:0b[01]+|0o[0-7]+|0x[0-9a-f]+|[1-9][0-9]*)", re.IGNORECASE)
+_OCTAL: Final = re.compile(r"[-+]?0[0-7]*")
+_FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]++(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
+_TYPES: Final[dict[str, tuple[type, ...]]] = {
+    f"{TAG}bool": (bool,),
+    f"{TAG}int": (int,),
+    f"{TAG}float": (float, int),
+    f"{TAG}null": (type(None),),
+}
+_INT64: Final = 1 << 63
+_FLOAT32_MAX: Final = 3.4028235e38
+_PLAIN_EXPONENT_MAX: Final = 6
 
 
-class ManifestLoader(yaml.SafeLoader):
-    """Reads plain values as kubectl does. Keys are always texts."""
-
-    yaml_implicit_resolvers = {  # noqa: RUF012 - PyYAML declares it
-        first: [(tag, pattern) for tag, pattern in resolvers if tag not in _OTHER]
-        for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
-    }
-
-    def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:  # noqa: FBT001, FBT002 - PyYAML's signature
-        """Return a mapping (PyYAML)."""
-        self.flatten_mapping(node)
-        for key, _ in node.value:
-            if isinstance(key, yaml.ScalarNode):
-                key.tag = f"{_TAG}str"
-        return super().construct_mapping(node, deep)
+def _value(text: str, tag: str, _line: int) -> Any:  # noqa: ANN401 - any JSON
+    value = _resolved(text, tag)
+    if type(value) is not float:
+        return value
+    if not math.isfinite(value):
+        raise ValueError(f"JSON has no number {text}: write it in quotes")
+    # JSON has 2 for 2.0, which then fits an integer field.
+    return int(value) if value.is_integer() and abs(value) < _INT64 else value
 
 
-ManifestLoader.add_implicit_resolver(f"{_TAG}int", _INT, list("-+0123456789"))
-ManifestLoader.add_implicit_resolver(f"{_TAG}float", _FLOAT, list("-+0123456789."))
+def _key(text: str, tag: str, _line: int) -> str:
+    value = _resolved(text, tag)
+    if type(value) is str:
+        return value
+    if value is None:
+        raise ValueError("a key cannot be null: write it in quotes")
+    return _float_key(value) if type(value) is float else str(value).lower()
+
+
+def _resolved(text: str, tag: str) -> Any:  # noqa: ANN401 - any JSON
+    if not tag:
+        return _plain(text)
+    if tag == f"{TAG}binary":
+        return decode_base64(text).decode(errors="replace")
+    if tag not in _TYPES:
+        return text
+    value = _plain(text)
+    if type(value) not in _TYPES[tag]:
+        raise ValueError(f'"{abridged(text)}" is not a valid !!{tag.removeprefix(TAG)}')
+    return value
+
+
+def _plain(text: str) -> Any:  # noqa: ANN401 - any JSON
+    if text in _WORDS:
+        return _WORDS[text]
+    if text[0] not in "+-.0123456789" or len(text) > DIGITS_MAX or text.startswith("._"):
+        return text
+    digits = text.replace("_", "")
+    base = 0 if _INTEGER.fullmatch(digits) else 8 if _OCTAL.fullmatch(digits) else None
+    if base is not None and -_INT64 <= (integer := int(digits, base)) < 2 * _INT64:
+        return integer
+    if _FLOAT.fullmatch(digits) and math.isfinite(number := float(digits)):
+        return number
+    return text
+
+
+def _float_key(number: float) -> str:
+    """Return a number as `strconv.FormatFloat(number, 'g', -1, 32)` does."""
+    if not abs(number) <= _FLOAT32_MAX:
+        return ".nan" if math.isnan(number) else ".inf" if number > 0 else "-.inf"
+    packed = struct.pack("f", number)
+    forms = (f"{struct.unpack('f', packed)[0]:.{digits}e}" for digits in range(9))
+    shortest = next(form for form in forms if struct.pack("f", float(form)) == packed)
+    if abs(number) >= 10**_PLAIN_EXPONENT_MAX:
+        return shortest
+    return repr(float(shortest)).removesuffix(".0")
+
+
+KUBECTL: Final = Dialect(_value, _key, is_go=True)
+
+
+def list_items(document: dict[str, Any]) -> list[Any] | None:
+    """Return the items of a list such as a `ConfigMapList`; None for another object.
+
+    Items without `kind` and `apiVersion`, as an API server lists them, get those of the list.
+    """
+    kind, items = document.get("kind"), document.get("items")
+    if not isinstance(kind, str) or not kind.endswith("List") or "items" not in document:
+        return None
+    if not isinstance(items, list):
+        return [] if items is None else None
+    implied = {"apiVersion": document.get("apiVersion"), "kind": kind.removesuffix("List")}
+    return [
+        {**item, **implied}
+        if isinstance(item, dict) and not item.get("kind") and not item.get("apiVersion")
+        else item
+        for item in items
+    ]

@@ -1,124 +1,171 @@
-"""YAML as people write it. JSON is YAML too.
+"""The one reader of YAML and JSON documents: files, standard input and YAML request bodies.
 
-A key that a mapping has twice is refused or reported: YAML libraries silently use the last one.
+All documents have the same syntax (`yaml_events`) and limits (`yaml_values`). A dialect decides
+what a scalar without quotes means: `SETTINGS` follows YAML 1.1, `manifest_yaml.KUBECTL` follows Go.
+
+A key that a mapping has twice is rejected or reported: YAML libraries silently use the last one.
 Errors are one line that names the place. Import this module only to read a file: it needs 10 ms.
 """
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, Self
 
 import yaml
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
+from decube.kit.document_limits import DIGITS_MAX, TooLarge, abridged
+from decube.kit.yaml_events import TAG, events_of
+from decube.kit.yaml_values import Builder, Dialect, RepeatedKey
 
 _OTHER_SPACES: Final = re.compile(r"[^\S \t\n\r\x85\u2028\u2029]")
+_LINE_BREAK: Final = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
+_ONLY_LENIENT: Final = (
+    "found unexpected ':'",
+    "found a tab character where an indentation space is expected",
+)
+"""libyaml's errors for texts that PyYAML's own parser accepts."""
+_LENIENT_CHARACTERS_MAX: Final = 256 * 1024
+_NULLS: Final = frozenset({"", "~", "null", "Null", "NULL"})
+_YAML_1_1: Final = yaml.SafeLoader("")
 
 
 class YamlError(ValueError):
     """A text is not YAML. The message has the reason and the place."""
 
 
-class RepeatedKey(NamedTuple):
-    """A key that its mapping has already, and the line of its value."""
+class Scalar(str):  # noqa: SLOT000 - it has attributes
+    """A scalar as it was typed, with its tag ("" if it is plain) and its line."""
 
-    name: str
+    tag: str
     line: int
 
+    def __new__(cls, text: str, tag: str, line: int) -> Self:
+        """Return a scalar."""
+        scalar = super().__new__(cls, text)
+        scalar.tag, scalar.line = tag, line
+        return scalar
 
-Loader: TypeAlias = type[yaml.SafeLoader | yaml.BaseLoader]
+    def resolved(self) -> Any:  # noqa: ANN401 - what YAML holds
+        """Return the value in the dialect `SETTINGS`. Raises `ValueError`."""
+        return _setting(str(self), self.tag, self.line)
+
+
+def _setting(text: str, tag: str, _line: int) -> Any:  # noqa: ANN401 - what YAML holds
+    if tag in ("", "!") and len(text) <= DIGITS_MAX:
+        tag = _YAML_1_1.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]
+    if tag in ("", "!", f"{TAG}str", f"{TAG}merge", f"{TAG}value"):
+        return text
+    construct = _YAML_1_1.yaml_constructors.get(tag)
+    if construct is None or tag.endswith(("map", "seq", "set", "pairs")):
+        raise ValueError(f"the YAML tag {abridged(tag)} is not supported")
+    try:
+        if len(text) <= DIGITS_MAX or tag == f"{TAG}binary":
+            return construct(_YAML_1_1, yaml.ScalarNode(tag, text))
+    except (LookupError, AttributeError, OverflowError, yaml.YAMLError):
+        pass  # PyYAML does not check that a text fits its explicit tag
+    raise ValueError(f'"{abridged(text)}" is not a valid !!{tag.removeprefix(TAG)}')
+
+
+def _scalar_or_null(text: str, tag: str, line: int) -> Scalar | None:
+    is_null = tag == f"{TAG}null" or (not tag and text in _NULLS)
+    return None if is_null else Scalar(text, tag, line)
+
+
+def _text(text: str, _tag: str, _line: int) -> str:
+    return text
+
+
+SETTINGS: Final = Dialect(_setting, _setting)
+"""YAML 1.1: `yes` is true, `22:22` a number, and `2026-01-01` a date."""
+TEXTS: Final = Dialect(_text, _text)
+"""Everything is text as it was typed: `1.10` is not a number."""
+SCALARS: Final = Dialect(_scalar_or_null, Scalar)
+"""Keys and values are `Scalar`, and null is None: for callers that know the types of fields."""
 
 
 def parse_documents(
     text: str,
+    dialect: Dialect = SETTINGS,
     *,
-    as_texts: bool = False,
-    loader: Loader = yaml.SafeLoader,
     repeated: list[RepeatedKey] | None = None,
+    is_request: bool = False,
 ) -> list[Any]:
     """Return the documents that are not empty, for files with any text. Raises `YamlError`.
 
-    With `as_texts`, values are texts as they were typed: `1.10` is not a number.
-    With `repeated`, repeated keys are added to this list instead of refused.
+    With `repeated`, repeated keys are added to this list instead of rejected; the last one counts.
+    With `is_request`, the number of values is limited, and too large a text raises `TooLarge`.
     """
     try:
-        found = _documents(text, yaml.BaseLoader if as_texts else loader, repeated)
-        return [one for one in found if one is not None]
+        documents, keys = _build(text, dialect, is_request=is_request)
     except yaml.YAMLError as error:
-        reason = reason_of(error)
-        if _OTHER_SPACES.search(text):
+        reason = _reason_of(error, text)
+        if not text.isascii() and _OTHER_SPACES.search(text):
             reason += "; the file has no-break spaces, which are letters in YAML"
         raise YamlError(reason) from error
-    except RecursionError as error:
-        raise YamlError("it is nested too deeply") from error
     except ValueError as error:
-        # A date such as 2026-13-01.
+        if is_request and isinstance(error, TooLarge):
+            raise
         raise YamlError(str(error)) from error
+    if repeated is not None:
+        repeated += [key for key, _ in keys]
+    elif keys:
+        key, mark = keys[0]
+        raise YamlError(f'the key "{key.name}" is there twice {_position(mark)}')
+    return documents
 
 
-def parse_document(text: str) -> Any:  # noqa: ANN401 - what YAML holds
+def parse_document(
+    text: str, dialect: Dialect = SETTINGS, *, repeated: list[RepeatedKey] | None = None
+) -> Any:  # noqa: ANN401 - what YAML holds
     """Return the only document, for files with settings. Raises `YamlError`.
 
-    It is None if the text is empty.
+    It is None if the text is empty. The spaces of web pages and word processors, which are letters
+    in YAML, count as plain ones.
     """
-    documents = parse_documents(with_plain_spaces(text))
+    documents = parse_documents(_OTHER_SPACES.sub(" ", text), dialect, repeated=repeated)
     if len(documents) > 1:
         raise YamlError("it has several documents: remove the separators ---")
     return documents[0] if documents else None
 
 
-def with_plain_spaces(text: str) -> str:
-    """Replace the spaces of web pages and word processors, which are letters in YAML."""
-    return _OTHER_SPACES.sub(" ", text)
+def _build(
+    text: str, dialect: Dialect, *, is_request: bool
+) -> tuple[list[Any], list[tuple[RepeatedKey, yaml.Mark]]]:
+    builder = Builder(dialect, len(text), is_request=is_request)
+    try:
+        return builder.build(events_of(text)), builder.repeated
+    except yaml.MarkedYAMLError as error:
+        if error.problem not in _ONLY_LENIENT or len(text) > _LENIENT_CHARACTERS_MAX:
+            raise
+    builder = Builder(dialect, len(text), is_request=is_request)
+    return builder.build(events_of(text, is_lenient=True)), builder.repeated
 
 
-def reason_of(error: yaml.YAMLError) -> str:
+def _reason_of(error: yaml.YAMLError, text: str) -> str:
     """Return in one line what is wrong, and where."""
     mark = getattr(error, "problem_mark", None)
     problem = getattr(error, "problem", None) or str(error).partition("\n")[0]
+    if mark is None:
+        return problem
+    character = _character_at(text, mark)
     if "alias" in (getattr(error, "context", None) or ""):
         problem = "a value that begins with * needs quotes"
-    elif "'\\t'" in problem:
+    elif character == "\t":
         problem = "a tab is used for indentation: use spaces"
-    elif "'`'" in problem:
+    elif character == "`":
         problem = "a line with ``` is not YAML: remove it"
-    return f"{problem} (line {mark.line + 1}, column {mark.column + 1})" if mark else problem
+    elif "cannot start any token" in problem and character:
+        problem = f"a value that begins with {character} needs quotes"
+    return f"{problem} {_position(mark)}"
 
 
-def _documents(text: str, kind: Loader, repeated: list[RepeatedKey] | None) -> Iterator[Any]:
-    loader = kind(text)
-    try:
-        while loader.check_node():
-            root = loader.get_node()
-            for key, value in _repeated_keys(root):
-                if repeated is None:
-                    problem = f'the key "{key.value}" is there twice'
-                    raise yaml.MarkedYAMLError(problem=problem, problem_mark=key.start_mark)
-                repeated.append(RepeatedKey(key.value, value.start_mark.line + 1))
-            yield loader.construct_document(root)
-    finally:
-        loader.dispose()
+def _character_at(text: str, mark: yaml.Mark) -> str:
+    start = 0
+    for _, found in zip(range(mark.line), _LINE_BREAK.finditer(text), strict=False):
+        start = found.end()
+    return text[start + mark.column : start + mark.column + 1]
 
 
-def _repeated_keys(root: yaml.Node | None) -> Iterator[tuple[yaml.ScalarNode, yaml.Node]]:
-    """Return the keys that their mappings have before, with their values."""
-    nodes, seen = [root] if root else [], set()
-    while nodes:
-        node = nodes.pop()
-        if id(node) in seen or isinstance(node, yaml.ScalarNode):
-            continue
-        seen.add(id(node))
-        if isinstance(node, yaml.SequenceNode):
-            nodes += node.value
-            continue
-        names: set[str] = set()
-        for key, value in node.value:
-            nodes.append(value)
-            if not isinstance(key, yaml.ScalarNode):
-                continue
-            if key.value in names:
-                yield key, value
-            names.add(key.value)
+def _position(mark: yaml.Mark) -> str:
+    return f"(line {mark.line + 1}, column {mark.column + 1})"

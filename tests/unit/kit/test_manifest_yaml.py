@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.kit.manifest_yaml import ManifestLoader
+from decube.kit.manifest_yaml import KUBECTL
 from decube.kit.yaml_documents import parse_documents
 
 
@@ -15,7 +15,7 @@ from decube.kit.yaml_documents import parse_documents
         ("2026-01-01", "2026-01-01"),
         ("2026-01-01T10:00:00Z", "2026-01-01T10:00:00Z"),
         ("=", "="),
-        ("1e3", 1000.0),
+        ("1e3", 1000),
         ("1.5", 1.5),
         ("0644", 420),
         ("0o644", 420),
@@ -29,11 +29,11 @@ from decube.kit.yaml_documents import parse_documents
 )
 def test_a_plain_value_has_the_type_that_kubectl_reads(text: str, value: object) -> None:
     """PyYAML reads `22:22` as 1342, and a date as an object that JSON does not have."""
-    (found,) = parse_documents(f"a: {text}", loader=ManifestLoader)
+    (found,) = parse_documents(f"a: {text}", KUBECTL)
     assert found == {"a": value}
     assert type(found["a"]) is type(value)
 
 
-def test_keys_are_texts() -> None:
-    (found,) = parse_documents("{8080: a, on: b, <<: {1.10: c}}", loader=ManifestLoader)
-    assert found == {"8080": "a", "on": "b", "1.10": "c"}
+def test_keys_are_resolved_and_printed() -> None:
+    (found,) = parse_documents("{8080: a, on: b, <<: {1.10: c}}", KUBECTL)
+    assert found == {"8080": "a", "true": "b", "1.1": "c"}

@@ -29,8 +29,8 @@ def test_a_value_can_be_used_again() -> None:
         ("```yaml\na: 1\n```", r"remove it \(line 1"),
         ("a: [*]", r"needs quotes \(line 1, column 6\)"),
         ("a: 2026-13-01", "month must be in 1..12"),
-        ("? {a: 1}\n: 2", "unhashable key"),
-        ("a: !!python/none x", "could not determine a constructor"),
+        ("? {a: 1}\n: 2", "a list or a mapping cannot be a key"),
+        ("a: !!python/none x", "tag .*python/none is not supported"),
         ("[" * 20_000, "nested too deeply"),
     ],
 )

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 from cyclopts import Parameter
 
-from decube.cli.documents import read_documents
+from decube.cli.documents import read_manifests
 from decube.cli.failures import report_error
 from decube.cli.options import Node, Output
 from decube.cli.output import OutputFormat, print_line, print_object
@@ -45,7 +45,7 @@ def apply(*, file: File, node: Node = Node(), output: Output = "table") -> int:
         decube access apply -f roles.yaml
         decube access get clusterroles -o yaml | decube access apply -f -
     """
-    name, documents = read_documents(file)
+    name, documents = read_manifests(file)
     items = [item for document in documents for item in _items(document)]
     if not items:
         raise Invalid(f"{name} has no roles or bindings", field="file")
@@ -127,9 +127,10 @@ def delete(
 
 
 def _items(document: Any) -> list[Any]:  # noqa: ANN401 - what YAML holds
-    if isinstance(document, dict) and isinstance(document.get("items"), list):
-        return list(document["items"])
-    return [document]
+    from decube.kit.manifest_yaml import list_items
+
+    items = list_items({"kind": "List", **document}) if isinstance(document, dict) else None
+    return [document] if items is None else items
 
 
 def _check(item: Any, place: str) -> None:  # noqa: ANN401 - what YAML holds

@@ -36,7 +36,9 @@ def pairs_of_file(file: Path | None) -> dict[str, str]:
     """Read a parameter file, as `decube jobs template` writes it. Empty values are left out."""
     if file is None:
         return {}
-    name, documents = read_documents(file, as_texts=True)
+    from decube.kit.yaml_documents import TEXTS
+
+    name, documents = read_documents(file, TEXTS)
     if not documents:  # the template of a job without parameters
         return {}
     found = documents[0] if len(documents) == 1 else None

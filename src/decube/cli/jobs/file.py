@@ -41,10 +41,14 @@ class FileJob(NamedTuple):
 
 def read_jobs(file: Path) -> list[FileJob]:
     """Read the jobs of a file. Raises `Invalid`. The server checks their fields."""
-    from decube.cli.jobs.job_yaml import JobLoader
+    from decube.cli.jobs.job_yaml import typed
+    from decube.kit.yaml_documents import SCALARS
 
-    name, documents = read_documents(file, loader=JobLoader)
-    found = [job for document in documents for job in _jobs_in(document)]
+    name, documents = read_documents(file, SCALARS)
+    try:
+        found = [job for document in documents for job in _jobs_in(typed(document))]
+    except ValueError as error:
+        raise Invalid(f"{name} is neither YAML nor JSON: {error}", field="file") from error
     if not found or not all(isinstance(job, dict) for job in found):
         raise Invalid(
             f"{name} does not contain a job: write name: ..., image_name: ... or command: [...]",

@@ -5,7 +5,7 @@ Import this module only to read a file: it imports the YAML library.
 
 from typing import Any, Final
 
-import yaml
+from decube.kit.yaml_documents import Scalar
 
 _TEXTS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
@@ -14,33 +14,27 @@ _TEXTS: Final = frozenset(
 )
 """Fields that contain only texts, where YAML would read 3, true or a date as another type."""
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"
-_TEXT: Final = "tag:yaml.org,2002:str"
-_NULL: Final = "tag:yaml.org,2002:null"
 
 
-class JobLoader(yaml.SafeLoader):
-    """Reads the values of text fields as they were typed."""
-
-    def construct_document(self, node: yaml.Node) -> Any:  # noqa: ANN401 - what YAML holds
-        """Return a document (PyYAML)."""
-        _keep_texts(node)
-        return super().construct_document(node)
-
-
-def _keep_texts(root: yaml.Node) -> None:
-    nodes, seen = [(root, False)], set()
-    while nodes:
-        node, is_text = nodes.pop()
-        if (id(node), is_text) in seen:  # an alias
-            continue
-        seen.add((id(node), is_text))
-        if isinstance(node, yaml.SequenceNode):
-            nodes += [(item, is_text) for item in node.value]
-        elif isinstance(node, yaml.MappingNode):
-            nodes += [
-                (value, is_text or key.value in _TEXTS)
-                for key, value in node.value
-                if key.value != _NUMBERS_BY_LABEL
-            ]
-        elif is_text and node.tag != _NULL:
-            node.tag = _TEXT
+def typed(
+    value: Any,  # noqa: ANN401 - what YAML holds
+    text_fields: frozenset[str] = _TEXTS,
+    *,
+    is_text: bool = False,
+) -> Any:  # noqa: ANN401
+    """Resolve the scalars of a document, except in text fields. Raises `ValueError`."""
+    if isinstance(value, list):
+        return [typed(item, text_fields, is_text=is_text) for item in value]
+    if isinstance(value, dict):
+        return {
+            typed(key): typed(item, frozenset())
+            if key == _NUMBERS_BY_LABEL
+            else typed(item, text_fields, is_text=is_text or key in text_fields)
+            for key, item in value.items()
+        }
+    if not isinstance(value, Scalar):
+        return value
+    try:
+        return str(value) if is_text else value.resolved()
+    except ValueError as error:
+        raise ValueError(f"{error} (line {value.line})") from error

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from cyclopts import Parameter
 
-from decube.cli.documents import read_documents
+from decube.cli.documents import read_manifests
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -54,13 +54,11 @@ class Manifest(NamedTuple):
 
 def read_objects(files: Sequence[Path], *, recursive: bool) -> list[tuple[str, "Object"]]:
     """Return the objects of all files with the names of the files. Raises `Invalid`."""
-    from decube.kit.manifest_yaml import ManifestLoader
-
     if not files:
         raise Invalid("--file is required", field="file")
     found = []
     for path in (one for file in files for one in _files(file, recursive=recursive)):
-        source, documents = read_documents(path, loader=ManifestLoader)
+        source, documents = read_manifests(path)
         for number, document in enumerate(documents, 1):
             place = f"{source}, document {number}" if len(documents) > 1 else source
             found += [(place, item) for item in _items(document, place)]
@@ -114,13 +112,15 @@ def _files(file: Path, *, recursive: bool) -> Iterator[Path]:
 
 
 def _items(document: Any, source: str) -> Iterator["Object"]:  # noqa: ANN401 - what YAML holds
+    from decube.kit.manifest_yaml import list_items
+
     if not isinstance(document, dict):
         raise Invalid(f"{source} is not an object", field="file")
     for field in ("apiVersion", "kind"):
         if not isinstance(document.get(field), str) or not document[field]:
             raise Invalid(f"{source}: {field} is missing", field="file")
-    if document["kind"].endswith("List") and isinstance(document.get("items"), list):
-        for item in document["items"]:
+    if (items := list_items(document)) is not None:
+        for item in items:
             yield from _items(item, source)
         return
     metadata = document.get("metadata")

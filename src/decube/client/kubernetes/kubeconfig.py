@@ -5,8 +5,6 @@ Programs that fetch credentials are not run: only kubectl does that.
 
 from __future__ import annotations
 
-import base64
-import binascii
 import ssl
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,10 +12,11 @@ from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from urllib.parse import urlsplit
 
-import yaml
-
 from decube.client.rest import Destination
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.go_base64 import decode_base64
+from decube.kit.text_files import read_text
+from decube.kit.yaml_documents import parse_document
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -36,16 +35,16 @@ class Access(NamedTuple):
 def read_access(file: Path, context: str = "") -> Access:
     """Return the access of a context, by default the current one. Raises `Invalid`."""
     try:
-        found = yaml.safe_load(file.read_bytes())
+        found = parse_document(read_text(file), repeated=[])
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="kubeconfig") from error
-    except yaml.YAMLError as error:
+    except ValueError as error:
         raise Invalid(f"{file} is not YAML: {error}", field="kubeconfig") from error
     if not isinstance(found, dict):
         raise Invalid(f"{file} is not a kubeconfig", field="kubeconfig")
     try:
         return _File(file, found).access(context or str(found.get("current-context") or ""))
-    except (ValueError, TypeError, AttributeError, binascii.Error) as error:
+    except (ValueError, TypeError, AttributeError) as error:
         raise Invalid(f"{file} cannot be used: {error}", field="kubeconfig") from error
 
 
@@ -93,7 +92,7 @@ class _File:
 
     def _pem(self, part: Mapping[str, Any], name: str) -> bytes:
         if data := part.get(f"{name}-data"):
-            return base64.b64decode(data, validate=True)
+            return decode_base64(data)
         return self._beside(part[name]).read_bytes() if part.get(name) else b""
 
     def _beside(self, name: str) -> Path:

@@ -5,8 +5,6 @@ The key is a query parameter, because keys contain slashes and can be anything.
 
 from __future__ import annotations
 
-import base64
-import binascii
 from typing import TYPE_CHECKING, Final
 
 from litestar import delete, get, put
@@ -14,6 +12,7 @@ from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import Invalid
+from decube.kit.go_base64 import decode_base64
 from decube.parts.keys.api.shapes import KeyFound, KeyList, KeyWrite
 from decube.parts.keys.types import info_of, view_of
 from decube.serving.rest.answers import json_answer
@@ -94,6 +93,6 @@ def _value_in(body: KeyWrite) -> bytes:
     if body.encoding != "base64":
         return body.value.encode()
     try:
-        return base64.b64decode(body.value, validate=True)
-    except binascii.Error as error:
+        return decode_base64(body.value)
+    except ValueError as error:
         raise Invalid(f"value is not base64: {error}", field="value") from error

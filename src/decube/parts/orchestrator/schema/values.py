@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
 import re
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from decube.kit.go_base64 import decode_base64
 from decube.parts.orchestrator.schema.quantities import canonical
 
 if TYPE_CHECKING:
@@ -100,10 +99,10 @@ def _bytes(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) is not str:
         refuse(value, "[]uint8")
     try:
-        base64.b64decode(value, validate=True)
-    except (binascii.Error, ValueError) as error:
-        raise WrongType("illegal base64 data at input byte 0", "") from error
-    return str(value)
+        decode_base64(value)
+    except ValueError as error:
+        raise WrongType(str(error), "") from error
+    return value.replace("\n", "").replace("\r", "")
 
 
 PLAIN: Final[dict[str, Callable[[Any], Any]]] = {

@@ -6,7 +6,8 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
-from decube.kit.yaml_documents import YamlError, parse_document
+from decube.kit.manifest_yaml import KUBECTL, list_items
+from decube.kit.yaml_documents import YamlError, parse_documents
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.resources.accepting import accept
 from decube.parts.orchestrator.resources.causes import Causes
@@ -29,10 +30,7 @@ _UID_LETTERS: Final = 32
 def static_pod(text: str, node: str, now: datetime) -> Object:
     """Return the pod in a file, as it runs on a node. Raises `Invalid`."""
     try:
-        sent = parse_document(text)
-        if not isinstance(sent, dict):
-            raise Invalid("it has no object")
-        pod = accept(_PODS, sent, WriteOptions(validation="Strict"))
+        pod = accept(_PODS, _only_object(text), WriteOptions(validation="Strict"))
         _complete(pod, sha256(f"{node}\n{text}".encode()).hexdigest()[:_UID_LETTERS], node, now)
     except (YamlError, Refused) as error:
         raise Invalid(str(error)) from error
@@ -40,6 +38,18 @@ def static_pod(text: str, node: str, now: datetime) -> Object:
         title, _, name = min(needs)
         raise Invalid(f"a static pod runs without the API, so it cannot refer to {title}/{name}")
     return pod
+
+
+def _only_object(text: str) -> Object:
+    """Return the object in a manifest, read like `decube apply` reads it. Raises `YamlError`."""
+    documents = parse_documents(text, KUBECTL, repeated=[])
+    if len(documents) == 1 and isinstance(documents[0], dict):
+        documents = list_items(documents[0]) or documents
+    if len(documents) > 1:
+        raise Invalid("it has several documents: write one file for each pod")
+    if not documents or not isinstance(documents[0], dict):
+        raise Invalid("it has no object")
+    return documents[0]
 
 
 def _complete(pod: Object, uid: str, node: str, now: datetime) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import structlog
 
 from decube.kit.errors import Invalid
+from decube.kit.text_files import read_text
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -63,7 +64,9 @@ class Manifests:
         from decube.parts.orchestrator.agent.runtime.manifest import static_pod  # noqa: PLC0415
 
         try:
-            return _File(stamp, static_pod(path.read_text(), self._node, self._clock.now()))
-        except (UnicodeDecodeError, Invalid) as error:
+            # The pod's uid is a hash of the text, in which line endings do not count.
+            text = read_text(path).replace("\r\n", "\n").replace("\r", "\n")
+            return _File(stamp, static_pod(text, self._node, self._clock.now()))
+        except (ValueError, Invalid) as error:
             _log.warning("a static pod cannot be used", file=str(path), error=str(error))
             return before._replace(stamp=stamp)

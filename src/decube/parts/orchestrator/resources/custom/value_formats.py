@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import re
 from datetime import date, datetime
 from email.utils import parseaddr
@@ -10,6 +9,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_interface
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from decube.kit.go_base64 import decode_base64
 from decube.parts.orchestrator.resources import formats
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def _uri(text: str) -> bool:
 
 
 def _base64(text: str) -> bool:
-    return bool(text) and bool(base64.b64decode(text, validate=True))
+    return bool(text) and bool(decode_base64(text))
 
 
 FORMATS: Final[dict[str, Check]] = {

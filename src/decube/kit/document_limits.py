@@ -1,0 +1,41 @@
+"""The limits of JSON, YAML and protobuf documents, which `docs/limits.md` states."""
+
+from __future__ import annotations
+
+from typing import Final
+
+DEPTH_MAX: Final = 128
+"""Levels of nesting. Code that walks a document recurses, with up to 5 of Python's 1,000 frames."""
+VALUES_MAX: Final = 250_000
+"""Values in a request. Decoding, encoding and freeing them cannot be interrupted."""
+DIGITS_MAX: Final = 300
+"""Digits of a number. Converting one takes quadratic time, and a float ends at 308."""
+EXPANSION_BYTES_MAX: Final = 3 * 1024 * 1024
+"""What YAML aliases, the copies of a JSON patch or the defaults of a schema may add."""
+_ABRIDGED_MAX: Final = 1024
+
+
+class TooDeep(ValueError):
+    """A document has more than `DEPTH_MAX` levels."""
+
+    def __init__(self) -> None:
+        super().__init__(f"it is nested too deeply: at most {DEPTH_MAX} levels are allowed")
+
+
+class TooLarge(ValueError):
+    """A document has too many values, or expands to too many bytes."""
+
+
+def too_many_values() -> TooLarge:
+    """Return the error for a request with more than `VALUES_MAX` values."""
+    return TooLarge(f"it has more than {VALUES_MAX} values: split it into several objects")
+
+
+def abridged(text: str) -> str:
+    """Return a path or a value for messages, without its middle if it is very long.
+
+    The path of each item starts with that of its parent, so one long key would be copied for all.
+    """
+    if len(text) <= _ABRIDGED_MAX:
+        return text
+    return f"{text[: _ABRIDGED_MAX // 2]}...{text[-_ABRIDGED_MAX // 4 :]}"

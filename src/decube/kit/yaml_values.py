@@ -1,0 +1,218 @@
+"""Builds the values of documents from parser events, within the limits of documents.
+
+An alias first shares the value of its anchor, and only adds that value's size to a sum. So a text
+that would expand to gigabytes is rejected before anything is copied. Complete documents share
+nothing, because callers modify them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import yaml
+
+from decube.kit.document_limits import (
+    DEPTH_MAX,
+    EXPANSION_BYTES_MAX,
+    VALUES_MAX,
+    TooDeep,
+    TooLarge,
+    abridged,
+    too_many_values,
+)
+from decube.kit.json_documents import REPEATED_MAX
+from decube.kit.yaml_events import TAG
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+_VALUE_BYTES: Final = 8
+"""What each value adds to the expanded size, besides its text."""
+_EXPANSION_FACTOR_MAX: Final = 4
+"""The aliases of a large file may add this multiple of its size."""
+_COLLECTION_TAGS: Final = (None, "!", f"{TAG}map", f"{TAG}seq")
+_NO_KEY: Final = object()
+_MERGE: Final = object()
+
+
+class Dialect(NamedTuple):
+    """The meaning of scalars. Each function gets the text, the tag ("" if plain) and the line.
+
+    With `is_go`, a merge key overrides the keys before it, and tags of collections are ignored.
+    """
+
+    value: Callable[[str, str, int], Any]
+    key: Callable[[str, str, int], Any]
+    is_go: bool = False
+
+
+class RepeatedKey(NamedTuple):
+    """A key that its mapping has already: its name, its path, and the line of its value."""
+
+    name: str
+    path: str
+    line: int
+
+
+class _Anchor(NamedTuple):
+    """A collection that aliases can refer to, with its expanded measures."""
+
+    value: Any
+    values: int
+    size: int
+    height: int
+
+
+@dataclass(slots=True)
+class _Collection:
+    """A list or mapping that is being read. `count` and `size` are the sums at its start."""
+
+    value: Any
+    start: Any
+    count: int
+    size: int
+    height: int = 1
+    key: Any = _NO_KEY
+    key_mark: Any = None
+    merged: dict[Any, Any] = field(default_factory=dict)
+
+
+class Builder:
+    """Builds the documents of one text. `repeated` collects the first repeated keys."""
+
+    def __init__(self, dialect: Dialect, text_size: int, *, is_request: bool) -> None:
+        self.repeated: list[tuple[RepeatedKey, yaml.Mark]] = []
+        self._dialect = dialect
+        self._is_request = is_request
+        self._expansion_left = max(EXPANSION_BYTES_MAX, _EXPANSION_FACTOR_MAX * text_size)
+        self._documents: list[Any] = []
+        self._open: list[_Collection] = []
+        self._anchors: dict[str, _Anchor | yaml.ScalarEvent | None] = {}
+        self._count = self._size = 0
+
+    def build(self, events: Iterable[Any]) -> list[Any]:
+        """Return the documents that are not empty. Raises `yaml.YAMLError` and `ValueError`."""
+        handlers = {
+            yaml.ScalarEvent: self._scalar,
+            yaml.AliasEvent: self._alias,
+            yaml.MappingStartEvent: self._start,
+            yaml.SequenceStartEvent: self._start,
+            yaml.MappingEndEvent: self._end,
+            yaml.SequenceEndEvent: self._end,
+        }
+        for event in events:
+            if handler := handlers.get(type(event)):
+                handler(event)
+        return self._documents
+
+    def _scalar(self, event: Any) -> None:  # noqa: ANN401 - an event
+        text, mark = event.value, event.start_mark
+        tag = event.tag or (f"{TAG}str" if event.style else "")
+        self._size += len(text) + _VALUE_BYTES
+        if event.anchor is not None:
+            self._anchors[event.anchor] = event
+        parent = self._open[-1] if self._open else None
+        is_key = parent is not None and parent.key is _NO_KEY and type(parent.value) is dict
+        try:
+            value = (self._dialect.key if is_key else self._dialect.value)(text, tag, mark.line + 1)
+        except ValueError as error:
+            raise _error(str(error), mark) from error
+        if parent is not None and is_key:
+            is_merge = text == "<<" and tag in ("", f"{TAG}merge")
+            parent.key, parent.key_mark = _MERGE if is_merge else value, mark
+        elif parent is not None or text or tag:
+            self._count += 1
+            self._add(value, 0, mark)
+
+    def _alias(self, event: Any) -> None:  # noqa: ANN401 - an event
+        anchor = self._anchors.get(event.anchor)
+        if anchor is None:
+            problem = "contains itself" if event.anchor in self._anchors else "is not defined"
+            raise _error(f"the anchor {abridged(event.anchor)} {problem}", event.start_mark)
+        self._expansion_left -= anchor.size if isinstance(anchor, _Anchor) else len(anchor.value)
+        if self._expansion_left < 0:
+            raise TooLarge(
+                f"excessive aliasing: its aliases expand to more than {EXPANSION_BYTES_MAX} bytes"
+            )
+        if not isinstance(anchor, _Anchor):
+            self._scalar(anchor)
+            return
+        if len(self._open) + anchor.height > DEPTH_MAX:
+            raise TooDeep
+        self._count += anchor.values
+        self._size += anchor.size
+        self._add(anchor.value, anchor.height, event.start_mark)
+
+    def _start(self, event: Any) -> None:  # noqa: ANN401 - an event
+        if len(self._open) == DEPTH_MAX:
+            raise TooDeep
+        if event.tag not in _COLLECTION_TAGS and not self._dialect.is_go:
+            raise _error(f"the YAML tag {abridged(event.tag)} is not supported", event.start_mark)
+        if event.anchor is not None:
+            self._anchors[event.anchor] = None
+        value: Any = {} if type(event) is yaml.MappingStartEvent else []
+        self._open.append(_Collection(value, event, self._count, self._size))
+        self._count += 1
+        self._size += _VALUE_BYTES
+
+    def _end(self, _: object) -> None:
+        done = self._open.pop()
+        value = done.value
+        if done.merged:
+            value = {**done.merged, **value}
+        if done.start.anchor is not None:
+            count, size = self._count - done.count, self._size - done.size
+            self._anchors[done.start.anchor] = _Anchor(value, count, size, done.height)
+        self._add(value, done.height, done.start.start_mark)
+
+    def _add(self, value: Any, height: int, mark: yaml.Mark) -> None:  # noqa: ANN401 - any value
+        """Add a complete value to its parent."""
+        if self._is_request and self._count > VALUES_MAX:
+            raise too_many_values()
+        if not self._open:
+            if value is not None:
+                self._documents.append(_unshared(value) if self._anchors else value)
+            self._anchors.clear()
+            return
+        parent = self._open[-1]
+        if height >= parent.height:
+            parent.height = height + 1
+        if type(parent.value) is list:
+            parent.value.append(value)
+            return
+        if parent.key is _NO_KEY:
+            raise _error("a list or a mapping cannot be a key", mark)
+        if parent.key is _MERGE:
+            self._merge(parent, value)
+        else:
+            if parent.key in parent.value:
+                self._report_repeated(parent, mark)
+            parent.value[parent.key] = value
+        parent.key = _NO_KEY
+
+    def _merge(self, parent: _Collection, value: Any) -> None:  # noqa: ANN401 - any value
+        """Apply `<<: *mapping` or `<<: [*first, *second]`, where the first one has priority."""
+        for source in reversed(value) if isinstance(value, list) else (value,):
+            if not isinstance(source, dict):
+                raise _error("the value of << is a mapping or a list of them", parent.key_mark)
+            parent.merged |= source
+            if self._dialect.is_go:
+                for key in source:
+                    parent.value.pop(key, None)
+
+    def _report_repeated(self, parent: _Collection, mark: yaml.Mark) -> None:
+        if len(self.repeated) < REPEATED_MAX:
+            names = [abridged(str(step.key)) for step in self._open if type(step.value) is dict]
+            key = RepeatedKey(names[-1], abridged(".".join(names)), mark.line + 1)
+            self.repeated.append((key, parent.key_mark))
+
+
+def _unshared(value: Any) -> Any:  # noqa: ANN401 - any value
+    if type(value) is dict:
+        return {key: _unshared(item) for key, item in value.items()}
+    return [_unshared(item) for item in value] if type(value) is list else value
+
+
+def _error(problem: str, mark: yaml.Mark) -> yaml.MarkedYAMLError:
+    return yaml.MarkedYAMLError(problem=problem, problem_mark=mark)
