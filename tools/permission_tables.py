@@ -15,17 +15,23 @@ from decube.access.authorization.built_in_roles import BUILT_IN_ROLES
 from decube.access.authorization.own_rules import WORK
 from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.control import AccessControl
+from decube.access.guarded_mode import is_guarded
 from decube.access.permissions import PUBLIC, Attributes, Permission
 from decube.config.sections.access import AccessSettings
+from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.settings import Settings
 from decube.daemon.api.part import NodePart
+from decube.kit.clock import SystemClock
 from decube.objects.unreadable import UnreadableRows
+from decube.parts.access.local_access import LocalAccessPart
 from decube.parts.access.part import AccessPart
 from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.jobs.part import JobsNeeds, jobs_parts
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
+from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
+from decube.parts.orchestrator.node_registry.rest import RegistryRoutes
 from decube.parts.pods.part import PodsPart
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole
@@ -103,11 +109,13 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
 """The permissions of each command that needs one from REST."""
 
 
-def routes() -> list[tuple[str, str, Needs]]:
-    """Return method, path and needs of all REST routes."""
+def routes(*, optional: bool = False) -> list[tuple[str, str, Needs]]:
+    """Return method, path and needs of REST routes; `optional` adds those that settings enable."""
     streams = RestStreams(drain=Drain(), bookmark_interval_s=1.0)
-    described = [each for part in _parts() if (each := part.rest(streams))]
+    described = [each for part in parts(optional=optional) if (each := part.rest(streams))]
     handlers = [handler for each in described for handler in each.handlers]
+    if optional:
+        handlers += RegistryRoutes(_NOTHING, _NOTHING, SystemClock()).handlers()
     return [
         (
             min(str(name) for name in handler.http_methods),
@@ -121,7 +129,7 @@ def routes() -> list[tuple[str, str, Needs]]:
 
 def calls() -> dict[str, GrpcCall]:
     """Return all gRPC calls."""
-    return {name: call for part in _parts() for name, call in part.grpc().items()}
+    return {name: call for part in parts() for name, call in part.grpc().items()}
 
 
 def least_role(permission: Permission) -> str:
@@ -147,7 +155,9 @@ def permissions_page(notice: str) -> str:
     """Return docs/permissions.md."""
     rest = [
         (f"`{method} {path}`", needed.permission)
-        for method, path, needed in sorted(routes(), key=lambda route: (route[1], route[0]))
+        for method, path, needed in sorted(
+            routes(optional=True), key=lambda route: (route[1], route[0])
+        )
     ]
     grpc = [(f"`{name}`", call.permission) for name, call in sorted(calls().items())]
     return _HEAD.format(notice=notice) + "".join(
@@ -171,7 +181,8 @@ _HEAD: Final = """# Permissions
 {notice}
 What each command, route and call needs while [access control](howto/access.md) is on, as a verb and
 a resource with its API group. The last column is the built-in role with the fewest rights that has
-this permission. `decube access can-i VERB RESOURCE` asks for your own.
+this permission. `decube access can-i VERB RESOURCE` asks for your own. What is marked with † needs
+it also without access control, in [guarded mode](howto/access.md#guarded-mode).
 
 A route that can watch needs the verb `watch` for that. `decube kv` uses the etcd port, and the REST
 API only to find it. An executor needs no role: its token allows the work of its own name.
@@ -181,16 +192,18 @@ API only to find it. An executor needs no role: its token allows the work of its
 def _row(title: str, permission: Permission) -> str:
     needed = "-" if permission == PUBLIC else f"`{Attributes(permission)}`"
     role = "the executor itself" if permission == WORK else least_role(permission)
-    return f"| {title} | {needed} | {role} |\n"
+    return f"| {title} | {needed} | {role}{' †' if is_guarded(permission) else ''} |\n"
 
 
 def _command_row(name: str, needed: tuple[str, ...]) -> str:
     order = ("everybody", "every user", "view", "edit", "admin", "cluster-admin")
     role = max((least_role(permission_in(text)) for text in needed), key=order.index)
+    role += " †" if any(is_guarded(permission_in(text)) for text in needed) else ""
     return f"| `decube {name}` | {', '.join(f'`{text}`' for text in needed)} | {role} |\n"
 
 
-def _parts() -> tuple[Part, ...]:
+def parts(*, optional: bool = False) -> tuple[Part, ...]:
+    """Return the parts that have routes or calls, without a store."""
     unreadable, metrics = UnreadableRows(), CollectorRegistry()
     control = AccessControl(_NOTHING, _NOTHING, unreadable, AccessSettings(), _NOTHING)
     with TemporaryDirectory() as directory:
@@ -201,7 +214,7 @@ def _parts() -> tuple[Part, ...]:
             JobsNeeds(
                 store=_NOTHING,
                 unreadable=unreadable,
-                settings=Settings(),
+                settings=Settings(jobs=JobsSettings(proctor_api=optional)),
                 data_directory=Path(directory),
                 metrics=metrics,
                 guard=control,
@@ -216,7 +229,9 @@ def _parts() -> tuple[Part, ...]:
         snapshots,
         ReplicationPart(_NOTHING, None, _NOTHING, metrics),
         AccessPart(_NOTHING, unreadable, control, "embedded"),
+        LocalAccessPart(control, _NOTHING),
         *jobs,
+        *([ConnectionDetailsPart(_NOTHING, "", Path())] if optional else []),
         EtcdClustersPart(_NOTHING),
         WebPart(_NOTHING, _NOTHING, control),
     )

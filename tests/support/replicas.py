@@ -14,6 +14,8 @@ from tests.support.tcp_proxy import TcpProxy
 from tools.ports import free_port
 from tools.servers import NodeProcess
 
+from decube.client.local_token import local_token
+from decube.client.rest import RestClient
 from decube.pb.etcd import rpc_pb2 as pb
 from decube.pb.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
 
@@ -69,6 +71,11 @@ class Replica(NodeProcess):
 
     def _rest(self, method: str, path: str) -> dict[str, Any]:
         request = urllib.request.Request(f"http://{self.rest_address}{path}", method=method)
+        if method != "GET":
+            # With jobs or Kubernetes objects, only the owner changes the role.
+            token = local_token(RestClient(self.rest_address, WAIT_SECONDS_MAX))
+            if token:
+                request.add_header("Authorization", f"Bearer {token}")
         with urllib.request.urlopen(request, timeout=WAIT_SECONDS_MAX) as answer:  # noqa: S310
             state: dict[str, Any] = json.load(answer)
             return state

@@ -65,7 +65,7 @@ class AccessControl:
         self._unreadable = unreadable
         self._settings = settings
         self._make_audit_log = open_audit_log
-        self._is_standby = is_standby
+        self.is_standby = is_standby
         self._followed = FollowedState(own, self._apply)
         self._is_kept = False
         self._changed = asyncio.Event()
@@ -101,7 +101,7 @@ class AccessControl:
             self._configuration()
             self._open_audit_log(is_access_controlled=True)
         state = AccessState(is_on=is_on, since=rfc3339(_CLOCK.now()), by=by)
-        is_standby = self._is_standby()
+        is_standby = self.is_standby()
         secrets = () if is_standby else new_secrets(state)
         self._followed.use(state, await write_state(self._store, state, secrets))
         with suppress(TimeoutError):
@@ -182,6 +182,7 @@ class AccessControl:
             self._unreadable,
             self._configuration(),
             staleness_s_max=self._settings.max_staleness.seconds,
+            trusts_all_tokens=lambda: self.is_on or self._settings.insecure_open_routes,
         )
         self.authorizer = self._make_authorizer()
 
@@ -223,7 +224,7 @@ class AccessControl:
             raise Unavailable("access control cannot start yet: the log of this server says why")
         if self._followed.is_paused:
             raise Unavailable("a snapshot is being restored: try again in a moment")
-        if self._is_standby() and (presented.authorization or presented.certificate):
+        if self.is_standby() and (presented.authorization or presented.certificate):
             return self._authenticate_currently(self.authenticator, presented)
         return self.authenticator.authenticate(presented)
 

@@ -1,6 +1,7 @@
 """What the servers of the APIs ask for each request.
 
-`is_on` is false until an administrator turns access control on. Then nothing else is called.
+`is_on` is false until an administrator turns access control on. Until then, only `guarded_mode`
+refuses requests.
 """
 
 from __future__ import annotations

@@ -10,10 +10,10 @@ from decube.cli.options import Node, Output
 from decube.cli.output import print_line, print_object
 from decube.cli.standard_input import ask_hidden
 from decube.client import tokens
-from decube.client.access import USER
+from decube.client.access import ACCESS, USER
 from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
-from decube.kit.errors import Invalid
+from decube.kit.errors import Invalid, Unauthenticated
 
 Web = Annotated[bool, Parameter(negative="", help="Print a code for the web page.")]
 
@@ -46,7 +46,12 @@ def login(*, web: Web = False, node: Node = Node(), output: Output = "table") ->
     else:
         client.token = tokens.checked(_typed(client.address), "the input")
     user = client.call("GET", USER)
-    if not user["is_on"]:
+    if user["method"] == "anonymous" and client.call("GET", ACCESS).get("is_guarded"):
+        raise Unauthenticated(
+            "the token is refused: it is wrong, expired or revoked, or an anonymous client made it",
+            hint="the owner of the server creates one with `decube access tokens create`",
+        )
+    if not user["is_on"] and user["method"] in ("anonymous", "socket"):
         raise Invalid(
             f"{client.address} needs no token: access control is off",
             hint="`decube access init` turns it on",

@@ -5,7 +5,9 @@ from cyclopts import App
 from decube.cli.options import Node, Output
 from decube.cli.output import print_line, print_object
 from decube.cli.table import print_table
-from decube.client.access import USER
+from decube.client.access import ACCESS, USER
+
+_GUARDED = "you are anonymous: the Kubernetes API, jobs, tokens and snapshots need `decube login`"
 
 app = App(name="whoami", version_flags=[])
 
@@ -19,13 +21,18 @@ def whoami(*, node: Node = Node(), output: Output = "table") -> None:
         decube whoami
         decube whoami -o json
     """
-    user = node.client().call("GET", USER)
+    client = node.client()
+    user = client.call("GET", USER)
+    is_known = user["is_on"] or user["method"] not in ("anonymous", "socket")
+    is_guarded = not is_known and client.call("GET", ACCESS).get("is_guarded")
+    if is_guarded and (user["method"] == "socket" or client.use_local_token()):
+        user, is_known = client.call("GET", USER), True
     if output in ("json", "yaml"):
         print_object(user, output)
     elif output == "name":
         print_line(f"user/{user['user']}")
-    elif not user["is_on"]:
-        print_line("access control is off: everybody may do everything")
+    elif not is_known:
+        print_line(_GUARDED if is_guarded else "access control is off: everybody may do everything")
     else:
         rows = [("user", user["user"]), ("groups", ", ".join(user["groups"]))]
         rows += [("known by", user["method"]), ("credential", user["credential"] or "-")]

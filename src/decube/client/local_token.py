@@ -1,4 +1,4 @@
-"""The token of a server on this machine, which jobs need while access control is off.
+"""The token of a server on this machine, by which its owner is known without access control.
 
 The server keeps it in a file that only its owner can read, and names that file to its clients. A
 client sends the token only to a server that proves to know it:
@@ -21,6 +21,8 @@ import stat
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.client.access import USER
+from decube.kit.durable_files import replace_file
 from decube.kit.errors import Unimplemented
 from decube.kit.ids import RandomIds
 from decube.kit.unix_sockets import OWNER_SOCKET
@@ -61,6 +63,15 @@ def read_token(file: Path) -> str:
     return found[1].decode() if found else ""
 
 
+def ensure_token(file: Path, ids: Ids = _IDS) -> str:
+    """Return the token of a server. It is new if others could read the file. Raises `OSError`."""
+    token = read_token(file)
+    if not token or file.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+        token = ids.token()
+        replace_file(file, f"{token}\n".encode())
+    return token
+
+
 def local_token(client: RestClient, ids: Ids = _IDS) -> str:
     """Return the token of the server, "" if it needs none or this user cannot read its file.
 
@@ -79,7 +90,7 @@ def local_file(client: RestClient, ids: Ids = _IDS) -> Path | None:
     try:
         answer = client.call("GET", LOCAL_ACCESS, query={"nonce": nonce})
     except Unimplemented:
-        return None  # the server has no jobs
+        return None  # an older server without jobs
     token = read_token(Path(answer["file"])) if answer["file"] else ""
     if not token or client.peer is None:
         return None
@@ -88,10 +99,15 @@ def local_file(client: RestClient, ids: Ids = _IDS) -> Path | None:
 
 
 def as_owner(client: RestClient) -> RestClient:
-    """Return a client of the server's socket for its owner, if that is this user; else `client`."""
+    """Return a client of the server's socket for its owner, if that is this user; else `client`.
+
+    A user whose token the server accepts stays that user.
+    """
     from decube.client.rest import RestClient  # noqa: PLC0415 - servers import this module too
 
     if (file := local_file(client)) is None:
+        return client
+    if client.token and client.call("GET", USER)["method"] != "anonymous":
         return client
     return RestClient(f"unix:{file.with_name(OWNER_SOCKET)}", client.timeout_s)
 

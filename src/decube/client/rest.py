@@ -20,11 +20,11 @@ from urllib.parse import urlencode, urlsplit
 from decube.client.responses import decoded, error_of, not_a_server, reason_of
 from decube.client.tls import refused_handshake
 from decube.client.unix import UnixConnection
-from decube.kit.errors import Invalid, Unavailable
+from decube.kit.errors import DecubeError, Invalid, Unavailable
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from decube.client.places import Places
     from decube.client.tls import ClientTls
@@ -70,10 +70,17 @@ class Destination(NamedTuple):
 
 
 class RestClient:
-    """Calls one server. Each request has its own connection, and is not retried."""
+    """Calls one server. Each request has its own connection, and is not retried.
+
+    Only a request that the server refused for lack of the owner's token is sent again, with that.
+    """
 
     def __init__(self, address: str, timeout_s: float, tls: ClientTls | None = None) -> None:
         self.token = ""
+        self.is_token_given = False
+        """Whether the user chose the token for this command, and not by an earlier login."""
+        self.find_local_token: Callable[[RestClient], str] | None = None
+        """Finds the owner's token for a route that asks for it."""
         self.accept = ""
         """The media type of responses, if the server has a choice."""
         self.peer: tuple[str, int] | None = None
@@ -134,6 +141,13 @@ class RestClient:
         with self._answer(method, path, query, body, self.timeout_s) as answer:
             return decoded(self._body(answer), answer.status)
 
+    def use_local_token(self) -> bool:
+        """Continue as the owner of the server, if this user is that. Return whether it is new."""
+        find, self.find_local_token = self.find_local_token, None
+        token = find(self) if find is not None else ""
+        self.token = token or self.token
+        return bool(token)
+
     def health(self, query: Mapping[str, str]) -> Any:  # noqa: ANN401 - what JSON holds
         """Return the health of the server; an unhealthy one is an answer, not an error."""
         with self._reply("GET", "/health", query, None) as (answer, _):
@@ -155,6 +169,7 @@ class RestClient:
 
     def upload(self, path: str, upload: Upload) -> Any:  # noqa: ANN401 - what JSON holds
         """Send bytes of any length and return the decoded answer."""
+        self.use_local_token()  # the bytes cannot be sent twice
         with self._answer("PUT", path, None, upload, self.timeout_s) as answer:
             return decoded(self._body(answer), answer.status)
 
@@ -236,9 +251,14 @@ class RestClient:
     ) -> Iterator[http.client.HTTPResponse]:
         """Make a request. Raises the error in the answer."""
         with self._reply(method, path, query, body) as (answer, channel):
-            if answer.status >= _OK_BELOW:
-                raise error_of(answer.status, self._body(answer))
-            channel.settimeout(read_timeout_s)
+            if answer.status < _OK_BELOW:
+                channel.settimeout(read_timeout_s)
+                yield answer
+                return
+            error = error_of(answer.status, self._body(answer))
+        if isinstance(body, Upload) or not (_asks_for_owner(error) and self.use_local_token()):
+            raise error
+        with self._answer(method, path, query, body, read_timeout_s) as answer:
             yield answer
 
     @contextlib.contextmanager
@@ -320,3 +340,8 @@ class RestClient:
         # A server that refuses the upload can close it early; its answer has the reason.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             connection.request(method, target, body=body.content, headers=headers)
+
+
+def _asks_for_owner(error: DecubeError) -> bool:
+    """Return whether the server did not execute a request, but would with the owner's token."""
+    return error.details.get("accepts") == "local_token"

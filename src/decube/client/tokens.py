@@ -1,16 +1,20 @@
 """The token that a user presents to a server.
 
 It comes from a file, from `DECUBE_TOKEN`, or from the file in which `decube login` keeps one token
-for each address. Only the user can read that file.
+for each address. Only the user can read that file. Unless the user chose a token, the owner of a
+server on this machine is known by the one in its data directory.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import re
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from decube.client.local_token import local_token
 from decube.kit.errors import Invalid, system_reason
 
 if TYPE_CHECKING:
@@ -21,6 +25,7 @@ VARIABLE: Final = "DECUBE_TOKEN"
 
 def with_token(client: RestClient, token_file: Path | None = None) -> RestClient:
     """Give a client its token, if there is one. Raises `Invalid`."""
+    client.is_token_given = is_given(token_file)
     if token_file is not None:
         try:
             token = token_file.expanduser().read_text(encoding="utf-8")
@@ -32,6 +37,7 @@ def with_token(client: RestClient, token_file: Path | None = None) -> RestClient
         client.token = checked(given, VARIABLE)
     else:
         client.token = _stored().get(client.address, "")
+        client.find_local_token = local_token
     return client
 
 
@@ -50,12 +56,14 @@ def checked(text: str, source: str) -> str:
 
 def store(address: str, token: str) -> Path:
     """Keep the token for a server; return the file."""
+    _remove_kubeconfig(address)
     return _write({**_stored(), address: token})
 
 
 def forget(address: str) -> bool:
-    """Delete the token for a server; return whether there was one."""
+    """Delete the token for a server, and its kubeconfig; return whether there was one."""
     tokens = _stored()
+    _remove_kubeconfig(address)
     if address not in tokens:
         return False
     del tokens[address]
@@ -69,6 +77,18 @@ def file_of_user() -> Path:
     # The specification requires that relative paths are ignored.
     home = Path(configured) if Path(configured).is_absolute() else Path("~/.config").expanduser()
     return home / "decube" / "tokens.json"
+
+
+def kubeconfig_of_user(address: str) -> Path:
+    """Return the file in which `decube kubeconfig` keeps the user's access to a server."""
+    name = re.sub(r"[^A-Za-z0-9.-]+", "_", address)
+    return file_of_user().with_name("kubeconfigs") / name
+
+
+def _remove_kubeconfig(address: str) -> None:
+    """Remove the copy of an earlier login, so that kubectl does not continue as that user."""
+    with suppress(OSError):
+        kubeconfig_of_user(address).unlink()
 
 
 def _stored() -> dict[str, str]:

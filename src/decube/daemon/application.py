@@ -11,8 +11,10 @@ import importlib
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.access.control import AccessControl
+from decube.access.guarded_mode import GuardedMode, OwnerToken
 from decube.access.restores import KeptAccess
 from decube.access.web_sessions import WebSessions
+from decube.client.local_token import FILE_NAME, ensure_token
 from decube.daemon.api.part import NodePart
 from decube.daemon.health_socket import HealthSocket
 from decube.daemon.metrics import node_metrics
@@ -25,6 +27,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.kit.log_file import Rotation
 from decube.objects.unreadable import UnreadableRows
+from decube.parts.access.local_access import LocalAccessPart
 from decube.parts.access.part import AccessPart
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
@@ -104,9 +107,11 @@ async def open_application(
     )
     kept = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
     await access.open()
+    mode = GuardedMode(access, store, backend.own, settings, _owner_token(data_directory))
     parts: tuple[Part, ...] = (
         *_parts(facts, backend, _Common(store, unreadable, data_directory, metrics, kept, access)),
-        AccessPart(store, unreadable, access, settings.store.backend, backend.exposure),
+        AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
+        LocalAccessPart(access, mode.owner),
     )
     if settings.jobs.enabled:
         await asyncio.to_thread(importlib.import_module, "decube.parts.jobs.part")
@@ -126,14 +131,14 @@ async def open_application(
     if settings.orchestrator.enabled:
         orchestrator = await _orchestrator(facts, store, access, data_directory)
         orchestrator.part.api.metrics.add_to(metrics)
-        parts += (orchestrator.part,)
+        parts += (orchestrator.part, orchestrator.connection_details)
     if settings.api.rest.enabled:
         web_sessions = WebSessions(SystemClock(), RandomIds())
         parts += await web_parts(facts, backend, Shown(store, metrics, access), web_sessions)
-        await listeners.open_rest(parts, metrics, access, web_sessions)
+        await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:
         await asyncio.to_thread(importlib.import_module, "decube.serving.grpc.server")
-        await listeners.open_grpc(parts, metrics, access)
+        await listeners.open_grpc(parts, metrics, access, mode)
     if orchestrator is not None:
         await listeners.open_kubernetes(orchestrator)
     tasks = [task for part in parts for task in part.tasks()]
@@ -210,9 +215,18 @@ async def _orchestrator(
     facts: NodeFacts, store: Store, access: AccessControl, data_directory: Path
 ) -> Orchestrator:
     await asyncio.to_thread(importlib.import_module, "decube.daemon.orchestrator")
+    from decube.access.planted_grants import remove_planted_grants  # noqa: PLC0415 - only now
     from decube.daemon.orchestrator import Orchestrator  # noqa: PLC0415 - by the thread
 
+    is_trusted = access.is_on or facts.settings.access.insecure_open_routes
+    if not is_trusted and not access.is_standby():
+        await remove_planted_grants(store)
     return Orchestrator(facts, store, access, data_directory)
+
+
+def _owner_token(data_directory: Path) -> OwnerToken:
+    file = data_directory.absolute() / FILE_NAME
+    return OwnerToken(file, ensure_token(file))
 
 
 def _audit_log(wanted: AuditSettings, data_directory: Path, metrics: CollectorRegistry) -> AuditLog:

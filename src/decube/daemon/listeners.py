@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
 
     from decube.access.guard import Guard
+    from decube.access.guarded_mode import GuardedMode
     from decube.access.web_sessions import WebSessions
     from decube.config.listener_tls import ListenerName
     from decube.config.settings import Settings
@@ -133,6 +134,7 @@ class Listeners:
         parts: Sequence[Part],
         metrics: CollectorRegistry,
         guard: Guard,
+        guarded_mode: GuardedMode,
         web_sessions: WebSessions,
     ) -> None:
         """Serve REST. Raises `StartFailure`."""
@@ -163,6 +165,7 @@ class Listeners:
                 options=options,
                 metrics=metrics,
                 guard=guard,
+                guarded_mode=guarded_mode,
                 web_sessions=web_sessions,
             )
         )
@@ -172,7 +175,11 @@ class Listeners:
         self._drains["rest"] = server.stop
 
     async def open_grpc(
-        self, parts: Sequence[Part], metrics: CollectorRegistry, guard: Guard
+        self,
+        parts: Sequence[Part],
+        metrics: CollectorRegistry,
+        guard: Guard,
+        guarded_mode: GuardedMode,
     ) -> None:
         """Serve gRPC. Raises `StartFailure`."""
         from decube.serving.grpc.dependencies import (  # noqa: PLC0415 - see above
@@ -189,7 +196,12 @@ class Listeners:
             handshake_timeout_s=self._settings.security.handshake_timeout.seconds,
         )
         dependencies = GrpcDependencies(
-            parts=parts, node=self._facts, options=options, metrics=metrics, guard=guard
+            parts=parts,
+            node=self._facts,
+            options=options,
+            metrics=metrics,
+            guard=guard,
+            guarded_mode=guarded_mode,
         )
         # In a thread, because it imports the calls of all parts.
         server = await asyncio.to_thread(GrpcServer, dependencies)

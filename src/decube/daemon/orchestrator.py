@@ -18,7 +18,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.identity.files import IdentityFiles
+from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
+from decube.parts.orchestrator.identity.files import DIRECTORY, IdentityFiles
 from decube.parts.orchestrator.node_registry.configuration import read_registry
 from decube.parts.orchestrator.part import OrchestratorPart
 from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS
@@ -81,6 +82,11 @@ class Orchestrator:
                 ExitCode.CERTIFICATE_UNUSABLE,
                 hint="a file with one line of 32 or more random characters is a secret",
             ) from error
+        self.connection_details = ConnectionDetailsPart(
+            self.part.servers,
+            self._files.identity().authority,
+            data_directory.absolute() / DIRECTORY / "kubeconfig",
+        )
         bounds = Bounds(
             timeout_s=_TIMEOUT_S,
             header_bytes_max=_HEADER_BYTES_MAX,

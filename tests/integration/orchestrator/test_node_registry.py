@@ -1,4 +1,4 @@
-"""Mube's agents work unchanged, and the server keeps what they sent."""
+"""Mube's agents work unchanged once a role allows them, and the server keeps what they sent."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.orchestrator import Orchestrator
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -55,6 +56,12 @@ def test_heartbeats_survive_a_restart(server: Orchestrator) -> None:
     with server:
         server.ensure_started()
         assert call(server, "/healthz") == (200, {"status": "ok"})
+        assert call(server, "/api/v1/nodes/heartbeat", HEARTBEAT)[0] == 401
+        verbs, resources = "--verb=list,update", "--resource=nodes,nodes/status"
+        server.kubectl("create", "clusterrole", "mube", verbs, resources)
+        granted = ("--clusterrole=mube", "--user=system:anonymous")
+        server.kubectl("create", "clusterrolebinding", "mube", *granted)
+        wait_until(lambda: call(server, "/api/v1/nodes")[0] == 200, "the role is in effect")
         status, sent = call(server, "/api/v1/nodes/heartbeat", HEARTBEAT)
         assert status == 202
         assert sent == {

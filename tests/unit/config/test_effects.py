@@ -53,6 +53,8 @@ JOB_LOGS = "unit/parts/jobs/logs/test_opening.py"
 KEY_TESTS = {
     "access.max_staleness": "unit/access/test_freshness.py::"
     "test_a_server_that_lost_the_store_refuses_after_the_set_time",
+    "access.insecure_open_routes": "integration/access/test_guarded_mode.py::"
+    "test_the_opt_out_opens_the_routes_and_warns",
     "access.audit.output": f"{AUDIT}::test_with_access_control_the_log_is_in_the_data_directory",
     "access.audit.level": AUDIT_LIMITS,
     "access.audit.policy_file": f"{AUDIT}::test_a_policy_file_replaces_the_level",

@@ -29,6 +29,7 @@ RELEASED = Path(__file__).parent / "data" / "released.yaml"
 CHOSEN = {
     "orchestrator.enabled": "true",
     "orchestrator.agent_enabled": "true",
+    "access.insecure_open_routes": "true",
     "access.audit.level": "request",
     "node.advertise_host": "decube.example",
     "node.advertise_address": "127.0.0.1:12379",

@@ -30,7 +30,7 @@ from decube.kit.errors import Exhausted, Unauthenticated
 from decube.kit.ids import RandomIds
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
+    from collections.abc import Awaitable, Callable
 
     from decube.access.authentication.issuers.configuration import AuthenticationConfiguration
     from decube.access.guard import Presented
@@ -47,10 +47,11 @@ _SCHEME: Final = "bearer"
 class Authenticator:
     """Finds the user of each request. Used on one event loop, while `run` follows the store.
 
-    `tokens` and `signed` issue and revoke tokens.
+    `tokens` and `signed` issue and revoke tokens. Those that anonymous clients created on an open
+    server count only while `trusts_all_tokens`.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the sources of users
         self,
         store: Store,
         unreadable: UnreadableRows,
@@ -58,7 +59,9 @@ class Authenticator:
         *,
         staleness_s_max: float,
         clock: Clock = _SYSTEM_CLOCK,
+        trusts_all_tokens: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._trusts_all_tokens = trusts_all_tokens
         self.tokens = BearerTokens(store, unreadable, clock=clock, ids=_IDS)
         self.signed = SignedTokens(store, unreadable, self.tokens, clock=clock, ids=_IDS)
         self._issuers = Issuers(configuration, clock)
@@ -174,6 +177,11 @@ class Authenticator:
             what = "client certificate" if user.method == "certificate" else "token"
             raise Unauthenticated(f"the {what} has expired: get a new one")
         if user.method == "token":
+            if not self._trusts_all_tokens() and self.tokens.is_by_stranger(user.credential):
+                raise Unauthenticated(
+                    "the token is refused: an anonymous client created it, so it counts only with "
+                    "access control"
+                )
             self._last_use.note(user.credential)
         return user
 

@@ -46,6 +46,7 @@ def init(
             hint="`decube login` uses a token; `decube access recover` creates one on the server's "
             "machine",
         )
+    client.use_local_token()  # so the first token has a known creator
     report_earlier(client)
     report_executors(client)
     confirm(f"refuse all clients of {client.address} without a token or certificate", yes=yes)
@@ -93,8 +94,9 @@ def status(*, node: Node = Node(), output: Output = "table") -> None:
 def off(*, yes: Yes = False, node: Node = Node(), output: Output = "table") -> None:
     """Turn access control off: everybody who reaches the server may do everything.
 
-    Tokens and roles stay, for the next `decube access init`. It asks first on a
-    terminal, and needs --yes elsewhere.
+    With Kubernetes objects or jobs, these and the tokens, roles and snapshots stay
+    closed to strangers. Tokens and roles stay, for the next `decube access init`. It
+    asks first on a terminal, and needs --yes elsewhere.
 
     For example:
 
@@ -162,5 +164,6 @@ def _print_state(state: dict[str, Any], output: OutputFormat) -> None:
         print_line("on" if state["is_on"] else "off")
     else:
         rows = [("access control", "on" if state["is_on"] else "off")]
+        rows += [("guarded mode", "on")] if state.get("is_guarded") else []
         rows += [("since", state["since"])] if state["since"] else []
         print_table(("FIELD", "VALUE"), [*rows, ("store", state["backend"])])

@@ -104,6 +104,8 @@ def create(
 
 def _create_stored(node: Node, body: dict[str, Any], output: OutputFormat) -> None:
     client = node.client()
+    if not client.token:
+        client.use_local_token()  # a token without a known creator counts only with access control
     created = client.call("POST", TOKENS, body=body)
     if body["kind"] == "executor" and output == "table":
         name = ("--name", body["name"])

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.access.control import AccessControl
+    from decube.access.guarded_mode import GuardedMode
     from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
 
@@ -29,14 +30,17 @@ class AccessPart(Part):
     `backend` is the kind of store. `exposure` returns what access control cannot protect there.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - what a server has
         self,
         store: Store,
         unreadable: UnreadableRows,
         control: AccessControl,
         backend: str,
         exposure: Callable[[], Awaitable[str]] | None = None,
+        *,
+        mode: GuardedMode | None = None,
     ) -> None:
+        self._mode = mode
         self._store = store
         self._unreadable = unreadable
         self._control = control
@@ -47,7 +51,7 @@ class AccessPart(Part):
         """Return the routes below `/api/v1/access`."""
         control = self._control
         tokens = Tokens(self._store, self._unreadable, control)
-        switch = Switch(control, tokens, self._backend, self._exposure)
+        switch = Switch(control, tokens, self._backend, self._exposure, self._mode)
         policies = Policies(self._store, self._unreadable, control)
         handlers = [
             *AccessRoutes(switch, tokens, SignedTokens(control), Questions(control)).handlers(),

@@ -18,8 +18,13 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
 
 EVERYBODY: Final = User(name=ANONYMOUS.name, groups=(ADMINISTRATORS,), method="anonymous")
-"""Each user, while access control is off."""
+"""An anonymous client of an open server."""
 _OF_OTHERS: Final = Attributes(Permission("create", "subjectaccessreviews", "authorization.k8s.io"))
+
+
+def acting_user(control: AccessControl, user: User) -> User:
+    """Return the user whose roles limit what an admitted request may grant and ask."""
+    return EVERYBODY if user is ANONYMOUS and not control.is_on else user
 
 
 class Questions:
@@ -42,9 +47,10 @@ class Questions:
 
     def subject(self, asking: User, name: str, groups: tuple[str, ...]) -> User:
         """Return the user about whom somebody asks. Raises `Denied` for others than oneself."""
+        asking = acting_user(self._control, asking)
         if not name and not groups:
-            return asking if self._control.is_on else EVERYBODY
-        self._control.check(asking, _OF_OTHERS)
+            return asking
+        self._control.check_always(asking, _OF_OTHERS)
         return User(name=name or ANONYMOUS.name, groups=groups_of_user(groups), method="token")
 
     async def can(self, user: User, wanted: Attributes) -> Decision:

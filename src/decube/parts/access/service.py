@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.access.users import ADMINISTRATORS, User
-from decube.kit.errors import Conflict, Denied, Unauthenticated
+from decube.kit.errors import Conflict, DecubeError, Denied, Unauthenticated
 from decube.parts.access.types import AccessStatus, TokenDraft
 
 if TYPE_CHECKING:
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from decube.access.authentication.bearer_tokens.service import NewToken
     from decube.access.control import AccessControl
+    from decube.access.guarded_mode import GuardedMode
     from decube.parts.access.tokens import Tokens
 
 _SCHEME: Final = "bearer "
@@ -32,18 +33,33 @@ class Switch:
         tokens: Tokens,
         backend: str,
         exposure: Callable[[], Awaitable[str]] | None,
+        mode: GuardedMode | None,
     ) -> None:
+        self._mode = mode
         self._control = control
         self._tokens = tokens
         self._backend = backend
         self._exposure = exposure
 
-    def status(self) -> AccessStatus:
-        """Return the state that this server applies."""
-        state = self._control.state
-        return AccessStatus(is_on=state.is_on, since=state.since, backend=self._backend)
+    @property
+    def is_on(self) -> bool:
+        """Whether access control is on."""
+        return self._control.is_on
 
-    async def create_administrator(self, user: str) -> NewToken:
+    async def status(self) -> AccessStatus:
+        """Return the state that this server applies."""
+        is_guarded = False
+        if self._mode is not None and not self.is_on:
+            try:
+                is_guarded = await self._mode.is_active()
+            except DecubeError:
+                is_guarded = True  # without the store, guarded routes are only for the owner
+        state = self._control.state
+        return AccessStatus(
+            is_on=state.is_on, is_guarded=is_guarded, since=state.since, backend=self._backend
+        )
+
+    async def create_administrator(self, creator: User, user: str) -> NewToken:
         """Create the token that can turn access control on. Raises `Conflict` if it is on."""
         if self._control.is_on:
             raise Conflict(
@@ -51,7 +67,7 @@ class Switch:
                 hint="`decube access recover` creates a token for the owner of the data directory",
             )
         draft = TokenDraft(name=user, groups=(ADMINISTRATORS,), note="first administrator")
-        return await self._tokens.create(None, draft)
+        return await self._tokens.create(creator, draft)
 
     async def warning(self) -> str:
         """Return what access control cannot protect on this server, "" if nothing special."""

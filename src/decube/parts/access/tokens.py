@@ -16,6 +16,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied, Invalid, Unauthenticated
 from decube.kit.ids import RandomIds
 from decube.parts.access.identities import authorizer_of, check_may_act_as, identity_of
+from decube.parts.access.questions import acting_user
 
 if TYPE_CHECKING:
     from decube.access.authentication.bearer_tokens.service import BearerTokens, NewToken
@@ -40,8 +41,8 @@ class Tokens:
         self._control = control
         self._while_off: BearerTokens | None = None
 
-    async def create(self, creator: User | None, draft: TokenDraft) -> NewToken:
-        """Create a token. Without access control there is no creator, and no check.
+    async def create(self, creator: User, draft: TokenDraft) -> NewToken:
+        """Create a token, which records its creator.
 
         Raises `Invalid`, and `Denied` if the creator may not act as that user.
         """
@@ -51,13 +52,12 @@ class Tokens:
                 field="expires_in_seconds",
             )
         user, groups = identity_of(draft)
-        if creator is not None:
-            self._check(creator, draft, user, groups)
+        self._check(acting_user(self._control, creator), draft, user, groups)
         spec = TokenSpec(
             user=user,
             groups=groups,
             note=draft.note,
-            created_by="" if creator is None else creator.name,
+            created_by=creator.name,
         )
         seconds = draft.expires_in_seconds
         return await self._tokens.create(spec, timedelta(seconds=seconds) if seconds else None)

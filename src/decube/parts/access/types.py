@@ -19,9 +19,11 @@ class AccessStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Whether access control is on, and since when.
 
     `backend` is the kind of store. With `etcd`, the cluster needs its own protection.
+    `is_guarded`: it is off, but tokens, roles and snapshots need the owner or an administrator.
     """
 
     is_on: bool
+    is_guarded: bool = False
     since: str = ""
     backend: str = "embedded"
 
@@ -91,7 +93,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """The user of a request, and how they are known. Without access control, only the owner is."""
+    """The user of a request, and how they are known. On an open server, only the owner is."""
 
     is_on: bool
     user: str

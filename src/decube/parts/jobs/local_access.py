@@ -9,18 +9,13 @@ it has decided about the request already.
 
 from __future__ import annotations
 
-import hmac
-import stat
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
+from decube.access.guarded_mode import OwnerToken
 from decube.access.users import OWNER
-from decube.client.local_token import FILE_NAME, proof_of, read_token
+from decube.client.local_token import FILE_NAME, ensure_token
 from decube.config.listening import wanted_addresses
-from decube.kit.durable_files import replace_file
 from decube.kit.errors import Denied, Unauthenticated
-from decube.kit.ids import RandomIds
 from decube.serving.rest.access import set_user, user_of
 from decube.serving.rest.clients import is_owner
 from decube.serving.rest.headers import headers_of
@@ -33,10 +28,8 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.access.users import User
     from decube.config.settings import Settings
-    from decube.kit.ids import Ids
     from decube.serving.caller import Caller
 
-_IDS: Final = RandomIds()
 _HINT_FOR_OTHERS: Final = (
     "run this as the owner of the server, or let other users in with `decube access init`"
 )
@@ -44,13 +37,6 @@ _HINT_FOR_OWNER: Final = (
     "commands of the owner find that token themselves: leave out --token-file, DECUBE_TOKEN or "
     "ACCESS_TOKEN. `decube access init` lets other users in with their tokens"
 )
-
-
-class LocalProof(msgspec.Struct, frozen=True):
-    """The file with the token of this server, and the proof to know it; "" if it needs none."""
-
-    file: str = ""
-    proof: str = ""
 
 
 class LocalAccess:
@@ -64,17 +50,12 @@ class LocalAccess:
     `caller_of`.
     """
 
-    def __init__(
-        self, guard: Guard, settings: Settings, data_directory: Path, ids: Ids = _IDS
-    ) -> None:
+    def __init__(self, guard: Guard, settings: Settings, data_directory: Path) -> None:
         """Read the token, or create one. Raises `OSError`."""
         self._guard = guard
         self._refusal = "" if settings.jobs.insecure else exposure_of(settings)
-        self.file = data_directory.absolute() / FILE_NAME
-        self._token = "" if _is_readable_by_others(self.file) else read_token(self.file)
-        if not self._token:
-            self._token = ids.token()
-            replace_file(self.file, f"{self._token}\n".encode())
+        file = data_directory.absolute() / FILE_NAME
+        self._owner = OwnerToken(file, ensure_token(file))
 
     def user_of(self, scope: Scope) -> User:
         """Return the user of a REST request. Raises `Unauthenticated` and `Denied`."""
@@ -102,14 +83,12 @@ class LocalAccess:
         if self._guard.is_on:
             return
         self._check_exposure()
-        scheme, _, token = authorization.strip().rpartition(" ")
-        is_known = hmac.compare_digest(token.encode(), self._token.encode())
-        if not is_known or scheme.strip().lower() not in ("", "bearer"):
+        if not self._owner.is_in(authorization):
             raise Unauthenticated(
                 "without access control, jobs are only for the owner of the server: send the token "
-                f"in {self.file}",
+                f"in {self._owner.file}",
                 reason="local_token",
-                hint=_HINT_FOR_OWNER if token else _HINT_FOR_OTHERS,
+                hint=_HINT_FOR_OWNER if authorization else _HINT_FOR_OTHERS,
             )
 
     def _check_exposure(self) -> None:
@@ -122,12 +101,6 @@ class LocalAccess:
                 "accepts jobs without",
             )
 
-    def prove(self, nonce: str, address: tuple[str, int] | None) -> LocalProof:
-        """Return the file with the token, and prove to know it."""
-        if self._guard.is_on or address is None:
-            return LocalProof()
-        return LocalProof(str(self.file), proof_of(self._token, nonce, address))
-
 
 def exposure_of(settings: Settings) -> str:
     """Return how others than the users of this machine reach the server, "" if they do not."""
@@ -138,10 +111,3 @@ def exposure_of(settings: Settings) -> str:
     if rest.enabled and rest.cors_origins:
         return f"web pages may call it (api.rest.cors_origins is {', '.join(rest.cors_origins)})"
     return ""
-
-
-def _is_readable_by_others(file: Path) -> bool:
-    try:
-        return bool(file.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO))
-    except OSError:
-        return False

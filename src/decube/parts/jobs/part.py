@@ -10,7 +10,6 @@ from decube.parts.jobs.calls.part import CallsPart
 from decube.parts.jobs.definitions.part import DefinitionsPart
 from decube.parts.jobs.definitions.service import Jobs
 from decube.parts.jobs.local_access import LocalAccess
-from decube.parts.jobs.local_access_part import LocalAccessPart
 from decube.parts.jobs.logs.opening import open_logs
 from decube.parts.jobs.logs.part import LogsPart
 from decube.parts.jobs.logs.runs import StoredRuns
@@ -79,7 +78,6 @@ def jobs_parts(needs: JobsNeeds) -> tuple[Part, ...]:
     rest = needs.settings.api.rest
     cors = Cors(rest.cors_origins, rest.cors_headers)
     return (
-        LocalAccessPart(access),
         DefinitionsPart(jobs, access, runs.dispatcher.unblock),
         SecretsPart(services, Rotation(needs.store, secrets, needs.unreadable)),
         LogsPart(logs, cors, access.user_of),

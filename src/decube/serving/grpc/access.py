@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
 from decube.access.guard import ABSENT, Presented
+from decube.access.guarded_mode import is_open
 from decube.access.permissions import PUBLIC, Attributes, namespace_wanted
 from decube.access.users import User
 from decube.kit.clock import SystemClock
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
+    from decube.access.guarded_mode import GuardedMode
     from decube.serving.part import GrpcCall
 
 _OK, _INTERNAL = 200, 500
@@ -36,12 +38,19 @@ _IDS: Final = RandomIds()
 class GrpcAccess:
     """The guard, for calls."""
 
-    def __init__(self, guard: Guard) -> None:
+    def __init__(self, guard: Guard, mode: GuardedMode | None = None) -> None:
         self._guard = guard
+        self._mode = mode
 
     def needs_nothing(self, declared: GrpcCall) -> bool:
         """Return whether a call can run without `admit`."""
-        return not self._guard.is_on and self._guard.audit is None and not declared.gets_caller
+        if self._guard.is_on or self._guard.audit is not None:
+            return False
+        return not declared.gets_caller and self._mode_of(declared) is None
+
+    def _mode_of(self, declared: GrpcCall) -> GuardedMode | None:
+        """Return what decides about a call while access control is off; None for an open one."""
+        return None if is_open(declared.permission) else self._mode
 
     @asynccontextmanager
     async def admit(
@@ -51,13 +60,14 @@ class GrpcAccess:
 
         Raises `Denied` and `Unauthenticated`.
         """
-        admitted = Admitted(self._guard, declared, request, context)
+        mode = self._mode_of(declared)
+        admitted = Admitted(self._guard, mode, declared, request, context)
         caller = admitted.caller
         try:
             if declared.token and not caller.authorization:
                 caller.authorization = await _authorization_in(request, declared, caller.address)
             # A token counts before the certificate, which takes longer to find.
-            if self._guard.is_on and not caller.authorization:
+            if (self._guard.is_on or mode is not None) and not caller.authorization:
                 admitted.certificate = _certificate(context)
             await admitted.check()
             admitted.is_allowed = True
@@ -85,11 +95,13 @@ class Admitted:
     def __init__(
         self,
         guard: Guard,
+        mode: GuardedMode | None,
         declared: GrpcCall,
         request: Message,
         context: ServicerContext[Any, Any],
     ) -> None:
         self._guard = guard
+        self._mode = mode
         self._is_public = declared.permission == PUBLIC
         self._wanted = _attributes_of(declared, request)
         self._request = request
@@ -104,13 +116,17 @@ class Admitted:
     async def check(self) -> None:
         """Check token and permission, also again while a stream runs."""
         # A public call can have a secret of its own in the metadata.
-        if not self._guard.is_on or self._is_public:
+        if self._is_public:
             return
         caller = self.caller
         presented = Presented(caller.authorization, self.certificate, caller.address)
-        user = self._guard.authenticate(presented)
-        caller.user = user if isinstance(user, User) else await user
-        self._guard.check(caller.user, self._wanted)
+        if self._guard.is_on:
+            user = self._guard.authenticate(presented)
+            caller.user = user if isinstance(user, User) else await user
+            self._guard.check(caller.user, self._wanted)
+        elif self._mode is not None:
+            caller.user = await self._mode.admit(presented, self._wanted)
+            self._mode.check(caller.user, self._wanted)
 
     def record(self, stage: Stage = "response-complete") -> None:
         """Write an audit entry, if there is a log."""

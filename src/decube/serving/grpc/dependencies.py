@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.access.guard import Guard
+    from decube.access.guarded_mode import GuardedMode
     from decube.kit.addresses import Address
     from decube.serving.certificate import ServerCertificate
     from decube.serving.node_info import NodeInfoSource
@@ -47,3 +48,4 @@ class GrpcDependencies:
     options: GrpcOptions
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
     guard: Guard = field(default_factory=Open)
+    guarded_mode: GuardedMode | None = None

@@ -33,7 +33,9 @@ class GrpcServer:
         self._address = dependencies.options.listen
         self._stopping = asyncio.Event()
         services = Services(
-            GrpcMetrics(dependencies.metrics), GrpcAccess(dependencies.guard), self._stopping
+            GrpcMetrics(dependencies.metrics),
+            GrpcAccess(dependencies.guard, dependencies.guarded_mode),
+            self._stopping,
         )
         calls = services_of(
             {name: call for part in dependencies.parts for name, call in part.grpc().items()}

@@ -1,7 +1,7 @@
 """Access control of the REST API: who sends a request, whether it is allowed, and its audit entry.
 
-The user is known before the route, the permission after it. Without access control and an audit log
-a request only passes checks of attributes.
+The user is known before the route, the permission after it. Without access control, `GuardedMode`
+decides after the route; requests to open routes then only pass checks of attributes.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.access.guard import ABSENT, Presented
+from decube.access.guarded_mode import is_open
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Unauthenticated
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
+    from decube.access.guarded_mode import GuardedMode
 
 _USER_KEY: Final = "decube.user"
 _WANTED_KEY: Final = "decube.wanted"
@@ -46,8 +48,9 @@ _VERBS: Final[Mapping[str, Verb]] = {
 class RestAccess:
     """The guard, for requests of REST."""
 
-    def __init__(self, guard: Guard) -> None:
+    def __init__(self, guard: Guard, mode: GuardedMode | None = None) -> None:
         self._guard = guard
+        self._mode = mode
 
     @property
     def is_on(self) -> bool:
@@ -69,12 +72,8 @@ class RestAccess:
             return
         # A stream that ends because of its token still belongs to its user.
         state.setdefault(_USER_KEY, ANONYMOUS)
-        authorization = headers.get(b"authorization", b"").decode("latin-1")
-        # A token counts before the certificate.
-        certificate = None if authorization else certificate_of(scope)
-        presented = Presented(authorization, certificate, address_of(scope))
         try:
-            user = self._guard.authenticate(presented)
+            user = self._guard.authenticate(_presented(scope, headers))
             state[_USER_KEY] = user if isinstance(user, User) else await user
         except DecubeError as error:
             state[REFUSAL_KEY] = error.message
@@ -82,13 +81,15 @@ class RestAccess:
 
     async def authorize(self, request: Request[Any, Any, Any]) -> None:
         """Check the permission that the route declares. Raises `Denied` and `Unauthenticated`."""
-        if not self._guard.is_on and self._guard.audit is None:
+        declared = request.route_handler.opt[PERMISSION]
+        mode = None if is_open(declared.permission) else self._mode
+        if not self._guard.is_on and self._guard.audit is None and mode is None:
             return
-        state = request.scope["state"]
-        wanted = await attributes_of(request.route_handler.opt[PERMISSION], request)
-        state[_WANTED_KEY] = wanted
+        request.scope["state"][_WANTED_KEY] = await attributes_of(declared, request)
         if self._guard.is_on:
             self._check(request.scope)
+        elif mode is not None:
+            await _admit(mode, request.scope)
 
     async def keep_body(self, request: Request[Any, Any, Any]) -> None:
         """Keep the body of an allowed request for the audit log, if that wants it."""
@@ -156,6 +157,25 @@ class RestAccess:
         )
 
 
+def _presented(scope: Scope, headers: Mapping[bytes, bytes]) -> Presented:
+    authorization = headers.get(b"authorization", b"").decode("latin-1")
+    # A token counts before the certificate.
+    certificate = None if authorization else certificate_of(scope)
+    return Presented(authorization, certificate, address_of(scope))
+
+
+async def _admit(mode: GuardedMode, scope: Scope) -> None:
+    """Identify and check the user of a request while access control is off."""
+    state = scope["state"]
+    presented, wanted = _presented(scope, state[HEADERS_KEY]), state[_WANTED_KEY]
+    try:
+        state[_USER_KEY] = OWNER if is_owner(scope) else await mode.admit(presented, wanted)
+        mode.check(state[_USER_KEY], wanted)
+    except DecubeError as error:
+        state[REFUSAL_KEY] = error.message
+        raise
+
+
 def _without_route(scope: Scope) -> Attributes:
     """Return the attributes of a request that was refused before its route was found."""
     verb = _VERBS.get(str(scope.get("method")), "get")
@@ -173,6 +193,6 @@ def set_object(scope: Scope, name: str) -> None:
 
 
 def user_of(scope: Scope) -> User:
-    """Return the user of a request: nobody in particular without access control."""
+    """Return the user of a request: anonymous on open routes without access control."""
     user: User = scope["state"].get(_USER_KEY, ANONYMOUS)
     return user

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.access.guard import Guard
+    from decube.access.guarded_mode import GuardedMode
     from decube.kit.addresses import Address
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -63,6 +64,7 @@ class RestDependencies:
     clock: Clock = field(default_factory=SystemClock)
     ids: Ids = field(default_factory=RandomIds)
     guard: Guard = field(default_factory=Open)
+    guarded_mode: GuardedMode | None = None
     web_sessions: WebSessions = field(
         default_factory=lambda: WebSessions(SystemClock(), RandomIds())
     )

@@ -43,7 +43,7 @@ class RestServer:
     async def start(self) -> Address:
         """Listen and serve. Raises `OSError` if the address is not available."""
         options = self._dependencies.options
-        access = RestAccess(self._dependencies.guard)
+        access = RestAccess(self._dependencies.guard, self._dependencies.guarded_mode)
         open_streams = OpenStreams(access, self._dependencies.clock)
         streams = RestStreams(
             drain=self._drain,

@@ -21,7 +21,7 @@ from decube.access.authentication.bearer_tokens.types import (
     TokenSpec,
     digest_of,
 )
-from decube.access.users import User
+from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Corrupt, DecubeError, Invalid, NotFound, Unauthenticated
 from decube.kit.escaping import escaped
 from decube.model.metadata import ObjectMeta
@@ -65,6 +65,7 @@ class KnownToken(msgspec.Struct, frozen=True):
 
     user: User
     digest: bytes
+    is_by_stranger: bool
 
 
 class BearerTokens:
@@ -131,6 +132,11 @@ class BearerTokens:
         entry = self.cache.get(_ROOT + identity.encode())
         return entry is not None and bool(entry.view.digest)
 
+    def is_by_stranger(self, identity: str) -> bool:
+        """Return whether an anonymous client created the cached token with this id."""
+        entry = self.cache.get(_ROOT + identity.encode())
+        return entry is not None and entry.view.is_by_stranger
+
     async def exists(self, identity: str) -> bool:
         """Return whether the store has a token with this id, which was not revoked."""
         try:
@@ -171,6 +177,7 @@ def _known(token: Token) -> KnownToken:
     """Return what a request needs of a token. Raises `Corrupt`."""
     is_deleted = token.metadata.deletion_timestamp is not None
     try:
-        return KnownToken(token.user, b"" if is_deleted else bytes.fromhex(token.spec.digest))
+        digest = b"" if is_deleted else bytes.fromhex(token.spec.digest)
+        return KnownToken(token.user, digest, token.spec.created_by == ANONYMOUS.name)
     except ValueError as error:
         raise Corrupt(f"stored token {token.metadata.name} is unreadable: {error}") from error

@@ -26,7 +26,7 @@ from decube.parts.access.api.shapes import (
     policy_of,
 )
 from decube.parts.access.policies import KINDS
-from decube.parts.access.questions import EVERYBODY
+from decube.parts.access.questions import acting_user
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
@@ -110,7 +110,7 @@ class PolicyRoutes:
         return json_answer(_OK, Revoked(await self._policies.revoke(role, subject, namespace)))
 
     def _user_of(self, scope: Scope) -> User:
-        return user_of(scope) if self._control.is_on else EVERYBODY
+        return acting_user(self._control, user_of(scope))
 
 
 class _KindRoutes:

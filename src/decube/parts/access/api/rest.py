@@ -10,7 +10,6 @@ from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.access.permissions import Attributes, Permission
-from decube.access.users import OWNER
 from decube.kit.errors import Invalid
 from decube.parts.access.api.shapes import (
     AccessChange,
@@ -28,7 +27,6 @@ from decube.parts.access.types import SignedTokenDraft, TokenDraft, view_of
 from decube.serving.rest.access import set_object, set_user, user_of
 from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.clients import is_owner
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import IS_PUBLIC, needs
 from decube.serving.rest.queries import read_count, read_query
@@ -98,26 +96,26 @@ class AccessRoutes:
     async def get_access(self, scope: Scope) -> ASGIApp:
         """Return the state."""
         read_query(scope, ())
-        return json_answer(_OK, self._switch.status())
+        return json_answer(_OK, await self._switch.status())
 
     async def change_access(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Turn access control on or off."""
         read_query(scope, ())
         is_on = _changes.read(scope, body).is_on
-        if is_on == self._switch.status().is_on:
-            return json_answer(_OK, self._switch.status())
+        if is_on == self._switch.is_on:
+            return json_answer(_OK, await self._switch.status())
         if is_on:
             authorization = headers_of(scope).get(b"authorization", b"").decode("latin-1")
             set_user(scope, await self._switch.turn_on(authorization))
         else:
             await self._switch.turn_off(user_of(scope))
-        return json_answer(_OK, self._switch.status())
+        return json_answer(_OK, await self._switch.status())
 
     async def create_administrator(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Create the first token, before access control is on."""
         read_query(scope, ())
         wanted = _administrators.read(scope, body)
-        new = await self._switch.create_administrator(wanted.user)
+        new = await self._switch.create_administrator(user_of(scope), wanted.user)
         _name_token(scope, view_of(new.token))
         warning = await self._switch.warning()
         return json_answer(_CREATED, AdministratorCreated(view_of(new.token), new.text, warning))
@@ -125,8 +123,7 @@ class AccessRoutes:
     async def get_user(self, scope: Scope) -> ASGIApp:
         """Return who sends the request. The owner is known also without access control."""
         read_query(scope, ())
-        user = OWNER if is_owner(scope) else user_of(scope)
-        return json_answer(_OK, self._questions.identity(user))
+        return json_answer(_OK, self._questions.identity(user_of(scope)))
 
     async def can_i(self, scope: Scope) -> ASGIApp:
         """Return whether a user may do something."""
@@ -163,8 +160,7 @@ class AccessRoutes:
         """Create a token."""
         read_query(scope, ())
         draft = TokenDraft(**msgspec.structs.asdict(_creations.read(scope, body)))
-        creator = user_of(scope) if self._switch.status().is_on else None
-        new = await self._tokens.create(creator, draft)
+        new = await self._tokens.create(user_of(scope), draft)
         info = view_of(new.token)
         _name_token(scope, info)
         return json_answer(_CREATED, TokenCreated(info, new.text))

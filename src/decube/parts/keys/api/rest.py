@@ -11,13 +11,14 @@ from litestar import delete, get, put
 from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
+from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Invalid
 from decube.kit.go_base64 import decode_base64
 from decube.parts.keys.api.shapes import KeyFound, KeyList, KeyWrite
 from decube.parts.keys.types import info_of, view_of
+from decube.serving.rest.access import user_of
 from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.clients import is_owner
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_count, read_query
 from decube.serving.rest.shapes import Deleted
@@ -86,7 +87,7 @@ class KeyRoutes:
 
     def _sees_all(self, scope: Scope) -> bool:
         """Return whether the user may see the keys of the server's own objects."""
-        return self._guard.is_on or is_owner(scope)
+        return self._guard.is_on or ADMINISTRATORS in user_of(scope).groups
 
 
 def _value_in(body: KeyWrite) -> bytes:

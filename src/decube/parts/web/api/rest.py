@@ -8,10 +8,12 @@ from litestar import delete, get, post
 from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
+from decube.access.users import ANONYMOUS
 from decube.access.web_sessions import CODE_S_MAX, Credential
 from decube.kit.errors import Conflict, Denied
 from decube.parts.web.api.shapes import WebCode, WebSessionCreated, WebSignIn
 from decube.parts.web.files import compressed, page_file
+from decube.serving.rest.access import user_of
 from decube.serving.rest.answers import Answer, json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.clients import facts_of
@@ -77,7 +79,7 @@ class WebRoutes:
             raise Denied("a web page cannot sign in another one: run `decube login --web`")
         facts = facts_of(scope)
         authorization = headers_of(scope).get(b"authorization", b"")
-        if not self._guard.is_on and not facts:
+        if not self._guard.is_on and not facts and user_of(scope) is ANONYMOUS:
             raise Conflict(
                 "without access control, only the owner of the server can sign in",
                 reason="not_the_owner",

@@ -19,9 +19,9 @@ async function useCode(code) {
 async function useToken(text) {
   setToken(text);
   try {
-    const { is_on: isOn } = await call("api/v1/access/user");
-    if (isOn) return;
-    // Without access control, only the Kubernetes API knows tokens.
+    const { is_on: isOn, method } = await call("api/v1/access/user");
+    if (isOn || method !== "anonymous") return;
+    // Only the Kubernetes API knows the tokens of service accounts.
     if (!has("kubernetes")) throw new Failure(401, "access control is off, so there are no tokens");
     await call("kubernetes/api");
   } catch (error) {

@@ -1,14 +1,14 @@
-"""The route by which clients on this machine find the token of jobs; see `client.local_token`."""
+"""The route by which clients on this machine find the owner's token; see `client.local_token`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 from litestar import get
 from litestar.types import ASGIApp, Scope
 
-from decube.client.local_token import LOCAL_ACCESS
-from decube.parts.jobs.local_access import LocalProof
+from decube.client.local_token import LOCAL_ACCESS, proof_of
 from decube.serving.part import Part
 from decube.serving.rest.answers import json_answer
 from decube.serving.rest.clients import is_owner
@@ -18,9 +18,18 @@ from decube.serving.rest.queries import read_query
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.local_access import LocalAccess
+    from decube.access.guard import Guard
+    from decube.access.guarded_mode import OwnerToken
 
 _OK: Final = 200
+
+
+class LocalProof(msgspec.Struct, frozen=True):
+    """The file with the token of this server, and the proof to know it; "" if it needs none."""
+
+    file: str = ""
+    proof: str = ""
+
 
 _DESCRIPTION: Final = Description(
     operations=(
@@ -28,10 +37,10 @@ _DESCRIPTION: Final = Description(
             method="get",
             path=LOCAL_ACCESS,
             name="getLocalAccess",
-            summary="Find the token for jobs, as the owner of the server on this machine",
+            summary="Find the token of the owner, on the machine of the server",
             description=(
-                "Without access control, requests about jobs need the token in `file`, which only "
-                "the owner of the server can read. `proof` is the HMAC-SHA256, with the token as "
+                "Without access control, jobs and guarded routes accept the token in `file`, which "
+                "only the server's owner can read. `proof` is the HMAC-SHA256, with the token as "
                 "its key, of `nonce`, the server's IP address and its port, separated by spaces: "
                 "compare it before you send the token."
             ),
@@ -54,8 +63,9 @@ _DESCRIPTION: Final = Description(
 class LocalAccessPart(Part):
     """Helps the commands of the server's owner."""
 
-    def __init__(self, access: LocalAccess) -> None:
-        self._access = access
+    def __init__(self, guard: Guard, token: OwnerToken) -> None:
+        self._guard = guard
+        self._token = token
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the route."""
@@ -66,5 +76,7 @@ class LocalAccessPart(Part):
         """Name the file, and prove to know its contents."""
         nonce = read_query(scope, ("nonce",)).get("nonce", "")
         host, port = scope["server"] or ("", None)
-        address = None if is_owner(scope) or port is None else (host, port)
-        return json_answer(_OK, self._access.prove(nonce, address))
+        if self._guard.is_on or is_owner(scope) or port is None:
+            return json_answer(_OK, LocalProof())
+        proof = proof_of(self._token.text, nonce, (host, port))
+        return json_answer(_OK, LocalProof(str(self._token.file), proof))

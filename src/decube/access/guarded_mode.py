@@ -1,0 +1,221 @@
+"""Guarded mode: what REST and gRPC refuse to strangers although access control is off.
+
+The Kubernetes API and jobs always identify their users. That would be useless if another route gave
+out tokens, changed roles, or downloaded and restored the store. So while the orchestrator is on, or
+the store has Kubernetes objects or jobs, the declared permission of a route decides:
+
+    open          anybody, as without this mode
+    identified    anybody, but a known user may see more
+    guarded       the owner, or a user whose roles allow it; every resource that is not listed here
+
+The owner shows the token in the data directory, or uses the socket there. The mode is read from the
+store for each guarded request, so it begins with the first job on all servers at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.access.permissions import GROUP, PUBLIC, Permission
+from decube.access.users import ANONYMOUS, OWNER, User
+from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unauthenticated, Unavailable
+from decube.model.server_secrets import KUBERNETES_SECRET_KEY
+from decube.objects.kind import ROOT
+from decube.store.types import KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.access.control import AccessControl
+    from decube.access.guard import Presented
+    from decube.access.permissions import Attributes
+    from decube.config.settings import Settings
+    from decube.store.protocol import Store
+
+_OPEN_RESOURCES: Final = frozenset(
+    {
+        # Pods with containers have their own rules; see `parts.pods`.
+        ("", "pods"),
+        *((GROUP, name) for name in ("clusters", "leases", "metrics", "nodeinfo")),
+        # They only respond that access control is off, which executors wait for.
+        *((GROUP, name) for name in ("signedtokens", "signedtokens/verify")),
+        # In every mode these are only for the owner; see `parts.jobs.local_access`.
+        *((GROUP, name) for name in ("jobs", "jobs/secrets", "runs", "runs/log", "schedules")),
+        *((GROUP, name) for name in ("executors", "executors/work")),
+    }
+)
+_OPEN_PERMISSIONS: Final = frozenset(
+    {
+        PUBLIC,
+        Permission("get", "replication"),
+        Permission("get", "snapshots"),
+        Permission("list", "snapshots"),
+    }
+)
+_IDENTIFIED: Final = frozenset({(GROUP, "keys"), ("authentication.k8s.io", "selfsubjectreviews")})
+_GRANTABLE: Final = frozenset(
+    {Permission("list", "nodes", ""), Permission("update", "nodes/status", "")}
+)
+"""Mube's agents send no token, so a role of anonymous clients can allow their routes."""
+NAMESPACE_KEYS: Final = KeyRange.prefix(f"{ROOT}kubernetes/core/namespaces/".encode())
+"""A store has these keys from the first start of the orchestrator."""
+_JOB_ROWS: Final = ("jobs", "job-secrets", "schedules", "runs", "finished-runs", "executors")
+_TRUSTED_KEYS: Final = (
+    KeyRange(KUBERNETES_SECRET_KEY),
+    NAMESPACE_KEYS,
+    *(KeyRange.prefix(f"{ROOT}{rows}/".encode()) for rows in _JOB_ROWS),
+)
+_READ_S_MAX: Final = 2.0
+_ROLES_S_MAX: Final = 5.0
+_ACCEPTS: Final = "local_token"
+"""In the details of an error: the owner's commands then send their token."""
+_HINT: Final = (
+    "run this as the owner of the server on its machine, or use a token of "
+    "`decube access tokens create`: see docs/howto/access.md"
+)
+
+
+class OwnerToken(NamedTuple):
+    """The token that only the owner of the data directory can read, and its file."""
+
+    file: Path
+    text: str
+
+    def __repr__(self) -> str:
+        return f"OwnerToken({self.file})"
+
+    def is_in(self, authorization: str) -> bool:
+        """Return whether a header has this token, with or without `Bearer`."""
+        scheme, _, token = authorization.strip().rpartition(" ")
+        is_equal = hmac.compare_digest(token.encode(), self.text.encode())
+        return is_equal and scheme.strip().lower() in ("", "bearer")
+
+
+def is_open(permission: Permission) -> bool:
+    """Return whether guarded mode ignores the requests that need a permission."""
+    resource = (permission.group, permission.resource)
+    return resource in _OPEN_RESOURCES or permission in _OPEN_PERMISSIONS
+
+
+def is_guarded(permission: Permission) -> bool:
+    """Return whether guarded mode refuses a permission to strangers."""
+    return not is_open(permission) and (permission.group, permission.resource) not in _IDENTIFIED
+
+
+class GuardedMode:
+    """Decides about requests while access control is off.
+
+    `own` is the server's own copy of the data. `store` differs on a standby, where it asks the
+    primary.
+    """
+
+    def __init__(
+        self,
+        control: AccessControl,
+        store: Store,
+        own: Store,
+        settings: Settings,
+        owner: OwnerToken,
+    ) -> None:
+        self._control = control
+        self._store = store
+        self._own = own
+        self._is_disabled = settings.access.insecure_open_routes
+        self._has_orchestrator = settings.orchestrator.enabled
+        self.owner = owner
+
+    async def is_active(self) -> bool:
+        """Return whether the mode holds now. Raises `Unavailable` if the store cannot say."""
+        if self._is_disabled:
+            return False
+        if self._has_orchestrator:
+            return True
+        try:
+            async with asyncio.timeout(_READ_S_MAX):
+                if await _has_trusted_keys(self._own, serializable=True):
+                    return True
+            return self._control.is_standby() and await self._is_active_on_primary()
+        except TimeoutError as error:
+            raise Unavailable("the store does not respond", accepts=_ACCEPTS) from error
+        except DecubeError as error:
+            error.details = {**error.details, "accepts": _ACCEPTS}
+            raise
+
+    async def admit(self, presented: Presented, wanted: Attributes) -> User:
+        """Return the user of a request that is not open; anonymous if none is needed.
+
+        Raises `Unauthenticated`, and `Unavailable` if that cannot be decided now. Pass the result
+        to `check`.
+        """
+        if self.owner.is_in(presented.authorization):
+            return OWNER
+        has_credentials = bool(presented.authorization or presented.certificate)
+        if not is_guarded(wanted.permission):
+            with suppress(DecubeError):
+                if has_credentials and await self.is_active():
+                    return await self._authenticate(presented)
+            return ANONYMOUS
+        if not await self.is_active():
+            return ANONYMOUS
+        if not has_credentials and wanted.permission in _GRANTABLE:
+            self._control.check_always(ANONYMOUS, wanted)
+            return ANONYMOUS
+        if not has_credentials:
+            raise self._refusal(wanted, "the request has no token")
+        try:
+            return await self._authenticate(presented)
+        except (Unauthenticated, Exhausted) as error:
+            raise self._refusal(wanted, error.message) from error
+
+    def check(self, user: User, wanted: Attributes) -> None:
+        """Raise `Denied` if the roles of an admitted user do not allow a request."""
+        if user is ANONYMOUS or not is_guarded(wanted.permission):
+            return
+        try:
+            self._control.check_always(user, wanted)
+        except DecubeError as error:
+            # A certificate that the listener requires does not choose a user, as a token does.
+            if user.method == "certificate":
+                error.details = {**error.details, "accepts": _ACCEPTS}
+            raise
+
+    async def _is_active_on_primary(self) -> bool:
+        """Ask the primary, whose first job the copy may lack. Without one, the copy counts."""
+        try:
+            async with asyncio.timeout(_READ_S_MAX):
+                return await _has_trusted_keys(self._store, serializable=False)
+        except (TimeoutError, NotLeader):
+            return False
+
+    async def _authenticate(self, presented: Presented) -> User:
+        # A server that has only jobs needs no tokens and roles until now.
+        self._control.keep()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_ROLES_S_MAX):
+                await self._control.wait_until_ready()
+        try:
+            user = self._control.authenticate(presented)
+            return user if isinstance(user, User) else await user
+        except Unavailable as error:
+            error.details = {**error.details, "accepts": _ACCEPTS}
+            raise
+
+    def _refusal(self, wanted: Attributes, reason: str) -> Unauthenticated:
+        return Unauthenticated(
+            f"on a server with Kubernetes objects or jobs, only its owner or an administrator may "
+            f"{wanted}: {reason}",
+            reason="guarded",
+            accepts=_ACCEPTS,
+            hint=_HINT,
+        )
+
+
+async def _has_trusted_keys(store: Store, *, serializable: bool) -> bool:
+    for keys in _TRUSTED_KEYS:
+        request = RangeRequest(range=keys, limit=1, keys_only=True, serializable=serializable)
+        if (await store.range(request)).kvs:
+            return True
+    return False
