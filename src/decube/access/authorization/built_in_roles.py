@@ -47,6 +47,8 @@ _DECUBE_VIEW: Final = (
     _rule(READ, DECUBE, "clusters", "executors", "jobs", "leases", "replication", "runs"),
     _rule(READ, DECUBE, "runs/log", "schedules", "snapshots"),
     _rule(("get",), DECUBE, "metrics", "nodeinfo"),
+    # In Kubernetes, metrics-server adds these to `view`.
+    _rule(READ, "metrics.k8s.io", "nodes", "pods"),
 )
 _DECUBE_EDIT: Final = (
     _rule(WRITE, DECUBE, "leases", "runs", "schedules"),
