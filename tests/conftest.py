@@ -21,6 +21,8 @@ pytest_plugins = ("tests.support.skips",)
 
 # Processes that tests start inherit these variables.
 os.environ.update(NO_METADATA)
+# Commands would change the cluster of the person who runs the tests.
+os.environ.pop("KUBECONFIG", None)
 
 
 @pytest.fixture

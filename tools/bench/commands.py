@@ -44,7 +44,7 @@ def started(command: list[str], log: Path, **environment: str) -> Iterator[subpr
             command,
             stdout=output,
             stderr=output,
-            env={**os.environ, **environment},
+            env={**os.environ, "KUBECONFIG": "", **environment},
             cwd=processes.ROOT,
         )
     try:

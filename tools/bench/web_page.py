@@ -128,7 +128,7 @@ async def keep_changing(kubeconfig: Path) -> None:
 def sign_in(page: Page, address: str) -> None:
     """Sign the page in as the owner of the server."""
     command = [DECUBE, "login", "--web", "-o", "name"]
-    environment = {**os.environ, "DECUBE_ADDRESS": address}
+    environment = {**os.environ, "DECUBE_ADDRESS": address, "KUBECONFIG": ""}
     code = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
     page.goto(f"http://{address}/#/sign-in")
     page.get_by_label("Its code, or your token").fill(code.stdout.strip())

@@ -102,6 +102,11 @@ class Typed:
             typed.option, typed.current = name, value
         return typed
 
+    @property
+    def address(self) -> str:
+        """The address of the server that the options or variables select."""
+        return self.options.get("--address") or environ.get("DECUBE_ADDRESS") or DEFAULT_ADDRESS
+
     def client(self) -> RestClient:
         """Return a client for the server that the options or variables select."""
 
@@ -114,8 +119,7 @@ class Typed:
             cert=path("--cert", "DECUBE_CERT"),
             key_file=path("--key", "DECUBE_KEY"),
         )
-        address = self.options.get("--address") or environ.get("DECUBE_ADDRESS")
-        client = RestClient(address or DEFAULT_ADDRESS, TIMEOUT_S, tls)
+        client = RestClient(self.address, TIMEOUT_S, tls)
         return with_token(client, path("--token-file", ""))
 
 

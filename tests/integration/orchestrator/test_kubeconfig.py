@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import stat
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-from tests.support.cli import Cli
+from tests.support.cli import Cli, InnerCli
 from tests.support.orchestrator import Orchestrator
 from tools.servers import NodeProcess
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def test_the_file_is_found_and_copied(tmp_path: Path) -> None:
@@ -32,3 +29,47 @@ def test_a_server_without_orchestrator_is_named(tmp_path: Path) -> None:
         done = Cli({"DECUBE_ADDRESS": server.rest_address})("kubeconfig")
         assert done.returncode != 0
         assert "decube up --orchestrator" in done.stderr
+
+
+def test_every_command_works_as_the_user_who_logged_in(tmp_path: Path) -> None:
+    """After `access init`, these commands failed for the owner, and never worked for others."""
+    with Orchestrator(tmp_path, DECUBE_JOBS_ENABLED="false") as server:
+        server.ensure_started()
+        ada, eve, owner = (user_of(server, name) for name in ("ada", "eve", "owner"))
+        output_of(ada, "access init --user ada --yes")
+        output_of(ada, "access grant view --user eve")
+        assert eve("login", typed=output_of(ada, "access tokens create eve")).returncode == 0
+        manifest = tmp_path / "map.yaml"
+        manifest.write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
+
+        for administrator in (ada, owner):
+            output_of(administrator, f"apply -f {manifest}")
+            command = output_of(administrator, "nodes token create")
+            assert command.startswith(f"decube agent --server {server.kubernetes_address} ")
+        assert output_of(owner, "kubeconfig -o name") == str(server.kubeconfig)
+        assert output_of(eve, "get configmaps a -o name") == "configmap/a"
+        for command in (f"apply -f {manifest}", "get secrets", "nodes token create"):
+            assert eve(*command.split()).returncode == 11, command
+
+        file = Path(output_of(eve, "kubeconfig -o name"))
+        assert stat.S_IMODE(file.stat().st_mode) == 0o600
+        assert "eve" in server.kubectl(f"--kubeconfig={file}", "auth", "whoami")
+        server.kubectl(f"--kubeconfig={file}", "auth", "can-i", "list", "pods.metrics.k8s.io")
+
+        listed = {"KUBECONFIG": f"{tmp_path / 'missing'}:{file}:{server.kubeconfig}"}
+        with_variable = InnerCli({**ada.environment, **listed})
+        assert 'User "eve"' in with_variable("get", "secrets").stderr
+        output_of(with_variable, f"get secrets --address http://{server.rest_address}")
+        output_of(eve, "logout")
+        assert not file.exists()
+
+
+def user_of(server: Orchestrator, name: str) -> InnerCli:
+    home = str(server.directory / name)
+    return InnerCli({"DECUBE_ADDRESS": server.rest_address, "XDG_CONFIG_HOME": home})
+
+
+def output_of(cli: InnerCli, command: str) -> str:
+    done = cli(*command.split())
+    assert done.returncode == 0, (command, done.stderr)
+    return done.stdout.strip()

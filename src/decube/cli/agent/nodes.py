@@ -7,7 +7,7 @@ from typing import Annotated, Any
 from cyclopts import App, Parameter
 
 from decube.cli.options import Node, Output
-from decube.cli.orchestrator.access import own_kubeconfig
+from decube.cli.orchestrator.access import MOUNT, connect, find_access
 from decube.cli.output import print_line, print_object
 from decube.cli.ttl import ttl_seconds
 
@@ -25,7 +25,7 @@ def create(
         str, Parameter(help="HOST:PORT by which the machine reaches the Kubernetes API.")
     ] = "",
     kubeconfig: Annotated[
-        Path | None, Parameter(help="The cluster; by default the server on this machine.")
+        Path | None, Parameter(help="The cluster; by default $KUBECONFIG, else the DeCube server.")
     ] = None,
     node: Node = Node(),
     output: Output = "table",
@@ -40,11 +40,10 @@ def create(
         decube nodes token create
         decube nodes token create --name worker-1 --ttl 10m
     """
-    from decube.client.kubernetes.kubeconfig import read_access
     from decube.client.kubernetes.objects import Kubernetes
 
     ttl_s = ttl_seconds(ttl)
-    access = read_access(kubeconfig or own_kubeconfig(node))
+    access = find_access(node, kubeconfig)
 
     async def ask() -> dict[str, Any]:
         api = Kubernetes(access)
@@ -57,7 +56,9 @@ def create(
 
     made = asyncio.run(ask())
     to = access.destination
-    address = server or f"{to.host}:{to.port}"
+    # Agents use the API's own port, also if this command went through the REST port.
+    is_mounted = to.base.endswith(MOUNT)
+    address = server or (connect(node).address if is_mounted else f"{to.host}:{to.port}")
     command = f"decube agent --server {address} --token {made['token']}"
     if output == "table":
         print_line(command)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.cli.orchestrator.access import own_kubeconfig
+from decube.cli.orchestrator.access import find_access
 from decube.kit.errors import NotFound
 
 if TYPE_CHECKING:
@@ -22,8 +22,6 @@ _TIMEOUT_S: Final = 1.0
 
 def object_candidates(typed: "Typed") -> Iterator[tuple[str, str]]:
     """Yield types and names for the unfinished word. Raises `DecubeError`."""
-    from decube.client.kubernetes.kubeconfig import read_access
-
     is_reference = typed.option == "--for" and typed.arguments[0] == "events"
     if typed.option not in ("", "--namespace") and not is_reference:
         return
@@ -34,7 +32,7 @@ def object_candidates(typed: "Typed") -> Iterator[tuple[str, str]]:
     if not typed.option and typed.arguments == ["rollout"]:
         return
     file = typed.options.get("--kubeconfig")
-    access = read_access(Path(file).expanduser() if file else own_kubeconfig(typed))
+    access = find_access(typed, Path(file) if file else None)
     for found in asyncio.run(_read(typed, access)):
         if found.startswith(typed.current) and found not in typed.arguments[1:]:
             yield found, ""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
 from cyclopts import Parameter
 
 from decube.cli.options import OUTPUT, TIMEOUT_DEFAULT, Address, Credentials, Node, Timeout
-from decube.cli.orchestrator.access import own_kubeconfig
+from decube.cli.orchestrator.access import find_access
 from decube.client.rest import DEFAULT_ADDRESS
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class Session:
 
 @dataclass(frozen=True, kw_only=True)
 class _Place(Credentials):
-    """The cluster: by default the one of the server on this machine."""
+    """The cluster: by default that of $KUBECONFIG, else that of the DeCube server."""
 
     namespace: Annotated[
         str, Parameter(name=["--namespace", "-n"], help="The namespace; usually default.")
@@ -56,7 +56,7 @@ class _Place(Credentials):
     kubeconfig: Annotated[
         Path | None,
         Parameter(
-            help="The file of another cluster; by default the server on this machine is meant.",
+            help="The file of a cluster; by default $KUBECONFIG, else the DeCube server.",
             group="Connection",
         ),
     ] = None
@@ -64,10 +64,6 @@ class _Place(Credentials):
 
     def access(self) -> "Access":
         """Return the address of the API, and the credentials. Raises `DecubeError`."""
-        from decube.client.kubernetes.kubeconfig import read_access
-
-        if self.kubeconfig is not None:
-            return read_access(self.kubeconfig.expanduser())
         node = Node(
             cacert=self.cacert,
             cert=self.cert,
@@ -75,7 +71,7 @@ class _Place(Credentials):
             token_file=self.token_file,
             address=self.address,
         )
-        return read_access(own_kubeconfig(node))
+        return find_access(node, self.kubeconfig)
 
     def call(self, work: Callable[[Session], Awaitable[T]], request_s: float) -> T:
         """Run a coroutine with a session, and return its result."""

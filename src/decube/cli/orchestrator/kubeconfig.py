@@ -1,15 +1,20 @@
-"""`decube kubeconfig`: how kubectl reaches the server on this machine."""
+"""`decube kubeconfig`: the file with which kubectl reaches a server, as the current user."""
 
+import shlex
 from pathlib import Path
 from typing import Annotated
+from urllib.parse import urlsplit
 
 from cyclopts import App, Parameter
 
 from decube.cli.options import Node, Output
-from decube.cli.orchestrator.access import own_kubeconfig
+from decube.cli.orchestrator.access import MOUNT, Connection, connect, kubeconfig_in
 from decube.cli.output import print_line, print_object
+from decube.client.kubernetes.kubeconfig_file import embedded, kubeconfig_of
+from decube.client.tokens import kubeconfig_of_user
+from decube.kit.addresses import Address
 from decube.kit.durable_files import replace_file
-from decube.kit.errors import AlreadyExists
+from decube.kit.errors import AlreadyExists, Invalid, system_reason
 
 app = App(name="kubeconfig", version_flags=[])
 
@@ -20,38 +25,99 @@ def kubeconfig(
     file: Annotated[
         Path | None, Parameter(help="Write a copy to this file, which must not exist.")
     ] = None,
+    server: Annotated[
+        str,
+        Parameter(
+            help="HOST:PORT by which this machine reaches the Kubernetes API, if it differs."
+        ),
+    ] = "",
     data_dir: Annotated[
-        Path | None, Parameter(help="The data directory of the server; usually it says that.")
+        Path | None, Parameter(help="The data directory of a server: show its owner's file.")
     ] = None,
     node: Node = Node(),
     output: Output = "table",
 ) -> None:
-    """Show the file with which kubectl reaches the orchestrator of this machine.
+    """Show the file with which kubectl reaches the orchestrator, as you.
 
-    It has the client certificate of an administrator, so only the owner of the
-    server can read it. Copy it to another machine to use kubectl there.
+    After `decube login`, the file is in ~/.config/decube and has your token, so
+    kubectl may do what your roles allow, until the token ends. This works on every
+    machine. Without a login, the owner of the server gets the file in its data
+    directory, which has the certificate of an administrator.
 
     For example:
 
-        export KUBECONFIG=$(decube kubeconfig -o name)
+        eval "$(decube kubeconfig)"
         decube kubeconfig --file ~/.kube/config
+        decube kubeconfig --address https://decube.example:8080
     """
-    path = own_kubeconfig(node, data_dir, option="with --data-dir")
-    if file is not None:
-        path = _copied(path, file.expanduser())
+    path = file.expanduser() if file is not None else None
+    if path is not None and path.exists():
+        raise AlreadyExists(
+            f"{path} exists already", hint="choose another file, or remove this one first"
+        )
+    if data_dir is not None:
+        path = _owners(kubeconfig_in(data_dir), path, server)
+    elif (connection := connect(node)).owner_file is not None:
+        path = _owners(connection.owner_file, path, server)
+    else:
+        path = path or kubeconfig_of_user(connection.client.address)
+        _write(path, _users(connection, node, server))
     if output == "table":
-        print_line(f"export KUBECONFIG={path}")
+        print_line(f"export KUBECONFIG={shlex.quote(str(path))}")
     elif output == "name":
         print_line(str(path))
     else:
         print_object({"file": str(path)}, output)
 
 
-def _copied(path: Path, file: Path) -> Path:
-    if file.exists():
-        raise AlreadyExists(
-            f"{file} exists already", hint="choose another file, or remove this one first"
+def _owners(own: Path, copy: Path | None, server: str) -> Path:
+    """Return the owner's file, or its copy."""
+    if server:
+        raise Invalid(
+            "--server is for the kubeconfig of a user who has logged in",
+            field="server",
+            hint="on another machine, run `decube login` and `decube kubeconfig`",
         )
-    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    replace_file(file, path.read_bytes())
-    return file
+    if copy is not None:
+        _write(copy, own.read_bytes())
+    return copy or own
+
+
+def _users(connection: Connection, node: Node, server: str) -> bytes:
+    """Return the file of a user who has logged in."""
+    client = connection.client
+    is_reachable = client.is_local or not _is_loopback(connection.address)
+    if client.token and (server or is_reachable):
+        cluster = {
+            "server": f"https://{(server or connection.address).removeprefix('https://')}",
+            "certificate-authority-data": embedded(connection.authority.encode()),
+        }
+        return kubeconfig_of(cluster, {"token": client.token}, user=connection.user)
+    # Only the REST port is reachable, or knows the CA of the user's certificate.
+    rest = client.destination
+    if rest.context is None:
+        raise Invalid(
+            f"the Kubernetes API listens only on {connection.address} of the server's machine, and "
+            "kubectl sends no token to a REST port without TLS",
+            hint="an administrator sets orchestrator.address; for a tunnel, use --server HOST:PORT",
+        )
+    cluster = {"server": rest.address + rest.base + MOUNT}
+    if node.cacert is not None:
+        cluster["certificate-authority"] = str(node.cacert.expanduser().absolute())
+    credentials = {"token": client.token} if client.token else {}
+    if node.cert is not None and node.key_file is not None:
+        credentials["client-certificate"] = str(node.cert.expanduser().absolute())
+        credentials["client-key"] = str(node.key_file.expanduser().absolute())
+    return kubeconfig_of(cluster, credentials, user=connection.user)
+
+
+def _is_loopback(address: str) -> bool:
+    return Address(urlsplit(f"//{address}").hostname or "", 0).is_loopback
+
+
+def _write(file: Path, content: bytes) -> None:
+    try:
+        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(file, content)
+    except OSError as error:
+        raise Invalid(f"cannot write {file}: {system_reason(error)}", field="file") from error

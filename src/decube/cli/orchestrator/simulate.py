@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import App, Parameter
 
 from decube.cli.options import Node, Output
-from decube.cli.orchestrator.access import own_kubeconfig
+from decube.cli.orchestrator.access import find_access
 from decube.cli.orchestrator.apply import apply_one
 from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, with_kinds
 from decube.cli.orchestrator.simulated_runtime import runtime
@@ -61,7 +61,7 @@ def nodes(
     name: Annotated[str, Parameter(help="The start of the nodes' names.")] = "simulated",
     kubeconfig: Annotated[
         Path | None,
-        Parameter(help="The cluster that gets the nodes; by default the server on this machine."),
+        Parameter(help="The cluster; by default $KUBECONFIG, else the DeCube server."),
     ] = None,
     node: Node = Node(),
 ) -> int:
@@ -82,12 +82,11 @@ def nodes(
         decube simulate nodes
         decube simulate nodes --count 1000 --cpus 32
     """
-    from decube.client.kubernetes.kubeconfig import read_access
     from decube.parts.orchestrator.simulation.main import run
 
     log_to_stderr()
     wanted = shape.checked(count, name)
-    access = read_access(kubeconfig or own_kubeconfig(node))
+    access = find_access(node, kubeconfig)
     with progress_bar("registering nodes", in_bytes=False) as report:
 
         def registered(number: int) -> None:

@@ -5,11 +5,12 @@ Programs that fetch credentials are not run: only kubectl does that.
 
 from __future__ import annotations
 
+import os
 import ssl
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from decube.client.rest import Destination
@@ -19,7 +20,7 @@ from decube.kit.text_files import read_text
 from decube.kit.yaml_documents import parse_document
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 _PROGRAMS: Final = ("exec", "auth-provider")
 
@@ -34,73 +35,128 @@ class Access(NamedTuple):
 
 def read_access(file: Path, context: str = "") -> Access:
     """Return the access of a context, by default the current one. Raises `Invalid`."""
+    return _Merged(str(file), [(file, _read(file))]).access(context)
+
+
+def read_listed_access(listed: str) -> Access:
+    """Return the current access of the files in a value of `KUBECONFIG`. Raises `Invalid`.
+
+    As in kubectl, missing files are skipped, and the first file that has a name defines it.
+    """
+    files = [Path(name).expanduser() for name in listed.split(os.pathsep) if name]
+    contents = [(file, _read(file)) for file in files if os.access(file, os.F_OK)]
+    if not contents:
+        raise Invalid(
+            f"KUBECONFIG names no file that this user can read: {listed}",
+            field="kubeconfig",
+            hint="unset it to use the DeCube server, or run `decube kubeconfig`",
+        )
+    return _Merged(f"KUBECONFIG={listed}", contents).access("")
+
+
+def has_authority(file: Path, authority: str) -> bool:
+    """Return whether a file is readable, and is that of the cluster with this CA in PEM."""
+    try:
+        return _Merged(str(file), [(file, _read(file))]).authority() == authority.encode()
+    except (Invalid, OSError, ValueError, TypeError, AttributeError):
+        return False
+
+
+def _read(file: Path) -> Mapping[str, Any]:
     try:
         found = parse_document(read_text(file), repeated=[])
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="kubeconfig") from error
     except ValueError as error:
         raise Invalid(f"{file} is not YAML: {error}", field="kubeconfig") from error
-    if not isinstance(found, dict):
+    if found is not None and not isinstance(found, dict):
         raise Invalid(f"{file} is not a kubeconfig", field="kubeconfig")
-    try:
-        return _File(file, found).access(context or str(found.get("current-context") or ""))
-    except (ValueError, TypeError, AttributeError) as error:
-        raise Invalid(f"{file} cannot be used: {error}", field="kubeconfig") from error
+    return found or {}
 
 
-class _File:
-    def __init__(self, path: Path, content: Mapping[str, Any]) -> None:
-        self._path = path
-        self._content = content
+class _Entry(NamedTuple):
+    """A cluster, user or context, and the directory to which its file names are relative."""
 
-    def access(self, name: str) -> Access:
-        if not name:
-            raise self._invalid("it has no current context: choose one")
-        context = self._part("context", name)
-        cluster = self._part("cluster", context.get("cluster", ""))
-        user = self._part("user", context["user"]) if context.get("user") else {}
+    fields: Mapping[str, Any]
+    directory: Path
+
+    def file(self, field: str) -> Path:
+        return self.directory / Path(self.fields[field]).expanduser()
+
+
+class _Merged:
+    """The contents of one or more files. `title` names them in errors."""
+
+    def __init__(self, title: str, contents: Sequence[tuple[Path, Mapping[str, Any]]]) -> None:
+        self._title = title
+        self._contents = contents
+
+    def access(self, context: str) -> Access:
+        try:
+            return self._access(self._context(context).fields)
+        except ssl.SSLError as error:
+            raise self._invalid(f"a certificate or key is not valid: {error}") from error
+        except OSError as error:
+            raise self._invalid(f"cannot read {error.filename}: {system_reason(error)}") from error
+        except (ValueError, TypeError, AttributeError) as error:
+            raise self._invalid(str(error)) from error
+
+    def authority(self) -> bytes:
+        cluster = self._entry("cluster", self._context("").fields.get("cluster", ""))
+        return _pem(cluster, "certificate-authority")
+
+    def _access(self, context: Mapping[str, Any]) -> Access:
+        cluster = self._entry("cluster", context.get("cluster", ""))
+        user = self._entry("user", context["user"]) if context.get("user") else _Entry({}, Path())
         for program in _PROGRAMS:
-            if program in user:
+            if user.fields.get(program):
                 raise self._invalid(f"its user needs the program of `{program}`: use kubectl")
-        address = str(cluster.get("server", ""))
+        address = str(cluster.fields.get("server", ""))
         parts = urlsplit(address)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise self._invalid(f'its server "{address}" is not a URL')
-        tls = self._context(cluster, user) if parts.scheme == "https" else None
+        tls = _tls(cluster, user) if parts.scheme == "https" else None
+        name = cluster.fields.get("tls-server-name") if tls else None
         base = parts.path.rstrip("/")
-        to = Destination(address, parts.hostname, parts.port, base, tls, None)
-        token = str(user.get("token") or "")
-        if not token and user.get("tokenFile"):
-            token = self._beside(user["tokenFile"]).read_text().strip()
+        to = Destination(address, parts.hostname, parts.port, base, tls, None, name or None)
+        token = str(user.fields.get("token") or "")
+        if not token and user.fields.get("tokenFile"):
+            token = read_text(user.file("tokenFile")).strip()
         return Access(to, token, str(context.get("namespace") or "default"))
 
-    def _part(self, kind: str, name: str) -> dict[str, Any]:
-        for one in self._content.get(f"{kind}s") or ():
-            if one.get("name") == name:
-                return cast("dict[str, Any]", one.get(kind) or {})
+    def _context(self, name: str) -> _Entry:
+        current = (content.get("current-context") for _, content in self._contents)
+        name = name or str(next(filter(None, current), ""))
+        if not name:
+            raise self._invalid("it has no current context: choose one")
+        return self._entry("context", name)
+
+    def _entry(self, kind: str, name: str) -> _Entry:
+        for file, content in self._contents:
+            for entry in content.get(f"{kind}s") or ():
+                if entry.get("name") == name:
+                    return _Entry(entry.get(kind) or {}, file.parent)
         raise self._invalid(f'it has no {kind} "{name}"')
 
-    def _context(self, cluster: Mapping[str, Any], user: Mapping[str, Any]) -> ssl.SSLContext:
-        authority = self._pem(cluster, "certificate-authority")
-        context = ssl.create_default_context(cadata=authority.decode() if authority else None)
-        if cluster.get("insecure-skip-tls-verify"):
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        certificate, key = self._pem(user, "client-certificate"), self._pem(user, "client-key")
-        if certificate and key:
-            present(context, certificate, key)
-        return context
-
-    def _pem(self, part: Mapping[str, Any], name: str) -> bytes:
-        if data := part.get(f"{name}-data"):
-            return decode_base64(data)
-        return self._beside(part[name]).read_bytes() if part.get(name) else b""
-
-    def _beside(self, name: str) -> Path:
-        """Return a file, whose name is relative to the kubeconfig."""
-        return self._path.parent / Path(name).expanduser()
-
     def _invalid(self, reason: str) -> Invalid:
-        return Invalid(f"{self._path} cannot be used: {reason}", field="kubeconfig")
+        return Invalid(f"{self._title} cannot be used: {reason}", field="kubeconfig")
+
+
+def _tls(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
+    authority = _pem(cluster, "certificate-authority")
+    context = ssl.create_default_context(cadata=authority.decode() if authority else None)
+    if cluster.fields.get("insecure-skip-tls-verify"):
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    certificate, key = _pem(user, "client-certificate"), _pem(user, "client-key")
+    if certificate and key:
+        present(context, certificate, key)
+    return context
+
+
+def _pem(entry: _Entry, field: str) -> bytes:
+    if data := entry.fields.get(f"{field}-data"):
+        return decode_base64(data)
+    return read_text(entry.file(field)).encode() if entry.fields.get(field) else b""
 
 
 def present(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:

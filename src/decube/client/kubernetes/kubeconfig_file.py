@@ -1,4 +1,4 @@
-"""Writes the configuration file of kubectl for a client certificate."""
+"""Writes the configuration file of kubectl."""
 
 from __future__ import annotations
 
@@ -8,20 +8,30 @@ from typing import TYPE_CHECKING
 import msgspec
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.kit.certificate_authority import Issued
 
 
 def kubeconfig(address: str, authority: bytes, client: Issued, *, user: str) -> bytes:
-    """Return the file. `address` is a host and a port."""
-
-    def encoded(pem: bytes) -> str:
-        return base64.b64encode(pem).decode()
-
-    cluster = {"server": f"https://{address}", "certificate-authority-data": encoded(authority)}
+    """Return the file for a client certificate. `address` is a host and a port."""
+    cluster = {"server": f"https://{address}", "certificate-authority-data": embedded(authority)}
     credentials = {
-        "client-certificate-data": encoded(client.certificate),
-        "client-key-data": encoded(client.private_key),
+        "client-certificate-data": embedded(client.certificate),
+        "client-key-data": embedded(client.private_key),
     }
+    return kubeconfig_of(cluster, credentials, user=user)
+
+
+def embedded(pem: bytes) -> str:
+    """Return a certificate or key as the value of a field that ends with `-data`."""
+    return base64.b64encode(pem).decode()
+
+
+def kubeconfig_of(
+    cluster: Mapping[str, str], credentials: Mapping[str, str], *, user: str
+) -> bytes:
+    """Return a file with one cluster and one user."""
     config = {
         "apiVersion": "v1",
         "kind": "Config",

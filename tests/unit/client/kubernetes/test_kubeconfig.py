@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
-from decube.client.kubernetes.kubeconfig import read_access
+from decube.client.kubernetes.kubeconfig import read_access, read_listed_access
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -64,3 +64,25 @@ def test_what_cannot_be_used_is_named(
         file.write_text(text)
     with pytest.raises(Invalid, match=reason):
         read_access(file, context)
+
+
+def test_a_missing_file_of_a_kubeconfig_is_named(tmp_path: Path) -> None:
+    """It was a traceback."""
+    file = tmp_path / "config"
+    file.write_text(yaml.safe_dump(config(tokenFile="moved")))
+    with pytest.raises(Invalid, match=f"cannot read {tmp_path}/moved"):
+        read_access(file)
+
+
+def test_listed_files_are_merged_as_by_kubectl(tmp_path: Path) -> None:
+    """The first file with a name wins, and file names are relative to the file that has them."""
+    first, empty, last = tmp_path / "users" / "config", tmp_path / "empty", tmp_path / "config"
+    first.parent.mkdir()
+    first.write_text(yaml.safe_dump({"users": config(tokenFile="token")["users"]}))
+    first.with_name("token").write_text("first\r\n")
+    empty.touch()
+    last.write_text(yaml.safe_dump(config(tokenFile="absent")))
+    found = read_listed_access(f"{tmp_path}/missing:{first}::{empty}:{last}")
+    assert found.token == "first"  # noqa: S105 - no secret
+    with pytest.raises(Invalid, match="KUBECONFIG names no file"):
+        read_listed_access(f"{tmp_path}/missing")
