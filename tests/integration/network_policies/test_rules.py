@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.faulty_nft import FaultyNft
 from tests.support.pod_network import PORT, PodNetwork, ask, datagrams
 from tests.support.tools import require
 
@@ -20,6 +21,7 @@ from decube.parts.orchestrator.policies.groups import Groups, Pod, Reader
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from tests.support.pod_network import Pod as PodPlace
     from tests.support.switch import MachineNetwork
@@ -34,7 +36,7 @@ class Cluster:
         self.network = PodNetwork()
         self.machine = self.network.machines[0]
         self.pods = {name: self.network.add_pod(*place) for name, place in PLACES.items()}
-        self._rules = PolicyRules()
+        self.rules = PolicyRules()
         self._groups, self._reader = Groups(), Reader("one")
         self._groups.set_namespace("default", {"name": "default"})
         for name, pod in self.pods.items():
@@ -47,7 +49,7 @@ class Cluster:
         """Replace all policies."""
         items = [{"metadata": {"namespace": "default"}, "spec": spec} for spec in specs]
         self._groups.need(self._reader, frozenset().union(*map(groups_of, items)))
-        self._rules.note(self._reader.take())
+        self.rules.note(self._reader.take())
         policies = [policy for item in items if (policy := read_policy(item)) is not None]
         own = [
             LocalPod("default", {"app": name}, self.pods[name].address)
@@ -55,7 +57,7 @@ class Cluster:
             if machine == 1
         ]
         with self.machine.entered():
-            asyncio.run(self._rules.apply(plan_chains(own, policies)))
+            asyncio.run(self.rules.apply(plan_chains(own, policies)))
 
     def sources(self, name: str = "web") -> str:
         """Return which pods reach another one."""
@@ -153,3 +155,22 @@ def test_connections_that_exist_continue(cluster: Cluster) -> None:
         new.send(b"x")
         with pytest.raises(TimeoutError):
             new.recv(100)
+
+
+def test_a_rejected_rule_allows_nothing_and_the_others_work(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It took all policies down, as did a kernel without nftables for IPv6."""
+    FaultyNft(tmp_path, monkeypatch).reject("ip6", "inet_service")
+    cluster.rules.is_known = False
+    named = {"from": [app("far")], "ports": [{"port": "http"}]}
+    cluster.apply(of_web(named, {"from": [app("friend")]}))
+    assert cluster.sources() == "friend"
+    assert len(cluster.rules.rejected) == 1
+    assert "not supported" in cluster.rules.ipv6_error
+    monkeypatch.undo()
+    with cluster.machine.entered():
+        asyncio.run(cluster.rules.verify())
+    cluster.apply(of_web(named, {"from": [app("friend")]}))
+    assert cluster.sources() == "friend far"
+    assert not cluster.rules.ipv6_error

@@ -18,6 +18,7 @@ from decube.client.kubernetes.kubeconfig import read_access
 from decube.client.kubernetes.objects import Kubernetes
 from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.dns.running import ClusterDns
+from decube.parts.orchestrator.node_problems import NodeProblems
 from decube.parts.orchestrator.services import ServiceObjects
 
 if TYPE_CHECKING:
@@ -93,7 +94,9 @@ async def cluster_dns(server: Orchestrator, upstream: UpstreamDns) -> AsyncItera
     """Answer on port 53 until the end of the block."""
     api = Kubernetes(read_access(server.kubeconfig))
     objects = ServiceObjects(api)
-    running = ClusterDns(objects, "127.0.0.1", 53, lambda: [upstream.address], SystemClock())
+    running = ClusterDns(
+        objects, "127.0.0.1", 53, lambda: [upstream.address], SystemClock(), problems=NodeProblems()
+    )
     task = asyncio.gather(objects.run(), running.run())
     try:
         await running.wait_until_ready()

@@ -7,17 +7,19 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.faulty_nft import FaultyNft
 from tests.support.pod_network import Pod, PodNetwork, ask, datagrams
 from tests.support.services import ADDRESS, changes, endpoint, node, service, slice_of
 from tests.support.tools import require
 
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
 from decube.parts.orchestrator.service_proxy.programs import commit, has_table, remove_rules
-from decube.parts.orchestrator.service_proxy.table import REMOVAL
+from decube.parts.orchestrator.service_proxy.table import REMOVAL, TABLE
 from decube.parts.orchestrator.service_proxy.wanted import Wanted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from tests.support.switch import MachineNetwork
 
@@ -39,6 +41,17 @@ class Proxy:
         self.wanted.see_slices(changes(*slices))
         with self.machine.entered():
             asyncio.run(self.rules.apply(self.wanted))
+
+    def verify(self) -> None:
+        """Do what an agent does every few seconds."""
+        with self.machine.entered():
+            asyncio.run(self.rules.verify(self.wanted))
+        self.apply()
+
+    def failures(self) -> dict[str, str]:
+        """Return the start of the reason for each Service that does not work completely."""
+        found = self.rules.failures(self.wanted).items()
+        return {self.wanted.owner_of(address)[1]: text.split(":")[0] for address, text in found}
 
 
 class Cluster:
@@ -224,3 +237,77 @@ def test_an_interrupted_transaction_changes_nothing(cluster: Cluster) -> None:
         with pytest.raises(InterruptedError):
             asyncio.run(commit(interrupted()))
         assert asyncio.run(has_table())
+
+
+@pytest.fixture
+def nft(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FaultyNft:
+    return FaultyNft(tmp_path, monkeypatch)
+
+
+def test_missing_features_only_affect_their_services(cluster: Cluster, nft: FaultyNft) -> None:
+    """One rejected rule took all Services down. A restricted address must not become open."""
+    nft.reject("jhash", "@sources", " fib ", " reject$")
+    proxy, pod = cluster.proxies[0], cluster.pods[0]
+    ports = [{"port": 81, "protocol": "TCP", "nodePort": 30081}]
+    restricted = service(
+        "restricted",
+        "10.96.0.22",
+        type="LoadBalancer",
+        ports=ports,
+        loadBalancerSourceRanges=["192.0.2.0/24"],
+    )
+    sticky = service("sticky", "10.96.0.21", sessionAffinity="ClientIP")
+    names = ("web", "sticky", "restricted")
+    slices = tuple(slice_of(name, *cluster.endpoints(0)) for name in names)
+    proxy.apply(service(), sticky, restricted, slices=slices)
+    for address, port in ((ADDRESS, 80), ("10.96.0.21", 80), ("10.96.0.22", 81)):
+        assert ask(cluster.pods[1], address, port)[0] == pod.address
+    with pytest.raises(TimeoutError):
+        ask(cluster.outside, proxy.machine.address, 81)
+    assert proxy.failures() == {
+        "sticky": "session affinity is not available",
+        "restricted": "loadBalancerSourceRanges is not available",
+    }
+    nft.reject()
+    proxy.verify()
+    assert not proxy.failures()
+
+
+def test_a_rejected_service_is_left_out(cluster: Cluster, nft: FaultyNft) -> None:
+    proxy = cluster.proxies[0]
+    proxy.apply()
+    proxy.rules.is_known = False  # as after a restart of the agent
+    nft.reject(r"\. 132 \.")
+    rare = service("rare", "10.96.0.21", ports=[{"port": 80, "protocol": "SCTP"}])
+    proxy.apply(service(), rare, slices=(slice_of("web", *cluster.endpoints(0)),))
+    assert ask(cluster.pods[1], ADDRESS, 80)[0] == cluster.pods[0].address
+    assert proxy.failures() == {"rare": "nft failed"}
+    nft.reject()
+    proxy.verify()
+    assert not proxy.failures()
+
+
+def test_a_service_with_invalid_content_is_left_out(cluster: Cluster) -> None:
+    """The API accepts any port in an EndpointSlice. Such a number crashed the proxy."""
+    proxy = cluster.proxies[0]
+    huge = slice_of("huge", *cluster.endpoints(0))
+    huge["ports"][0]["port"] = 70_000
+    zeros = slice_of("zeros", endpoint("010.244.1.2"))
+    empty = slice_of("empty", {"addresses": []})
+    names = ("huge", "zeros", "empty")
+    others = [service(name, f"10.96.1.{number}") for number, name in enumerate(names, 1)]
+    good = slice_of("web", *cluster.endpoints(0))
+    proxy.apply(*others, service(), slices=(huge, zeros, empty, good))
+    assert ask(cluster.pods[1], ADDRESS, 80)[0] == cluster.pods[0].address
+    assert {name for _, name in proxy.wanted.invalid} == set(names)
+    proxy.apply(slices=(slice_of("huge", *cluster.endpoints(0)),))
+    assert ("default", "huge") not in proxy.wanted.invalid
+
+
+def test_a_flushed_table_is_noticed(cluster: Cluster) -> None:
+    proxy = cluster.proxies[0]
+    proxy.apply(service(), slices=(slice_of("web", *cluster.endpoints(0)),))
+    with proxy.machine.entered():
+        asyncio.run(commit([f"flush table {TABLE}\n"]))
+    proxy.verify()
+    assert ask(cluster.pods[1], ADDRESS, 80)[0] == cluster.pods[0].address

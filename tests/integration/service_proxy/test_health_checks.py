@@ -17,6 +17,7 @@ from decube.client.kubernetes.kubeconfig import read_access
 from decube.client.kubernetes.objects import Kubernetes, Resource
 from decube.client.kubernetes.sharing import SharedFollower
 from decube.kit.clock import SystemClock
+from decube.parts.orchestrator.node_problems import NodeProblems
 from decube.parts.orchestrator.service_proxy.running import ServiceProxy
 from decube.parts.orchestrator.services import ServiceObjects
 
@@ -57,7 +58,7 @@ async def check(api: Kubernetes) -> None:
     part = slice_of("web", endpoint("10.244.2.2", "two"), ending)
     await api.call("POST", SLICES.path("default"), part)
     objects, nodes = ServiceObjects(api), SharedFollower(Follower(api, NODES))
-    running = ServiceProxy(nodes, objects, "one", SystemClock())
+    running = ServiceProxy(nodes, objects, "one", NodeProblems(), SystemClock())
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
     try:
         await wait_for(port, (503, 0))

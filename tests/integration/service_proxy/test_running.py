@@ -18,6 +18,7 @@ from decube.client.kubernetes.kubeconfig import read_access
 from decube.client.kubernetes.objects import Kubernetes, Resource
 from decube.client.kubernetes.sharing import SharedFollower
 from decube.kit.clock import SystemClock
+from decube.parts.orchestrator.node_problems import NodeProblems
 from decube.parts.orchestrator.service_proxy.programs import remove_rules
 from decube.parts.orchestrator.service_proxy.running import ServiceProxy
 from decube.parts.orchestrator.services import ServiceObjects
@@ -61,7 +62,7 @@ async def check(access: Access, machine: str, pods: list[Pod]) -> None:
     await api.call("POST", SLICES.path("default"), part)
     objects = ServiceObjects(api)
     nodes = SharedFollower(Follower(api, Resource("v1", "nodes")))
-    running = ServiceProxy(nodes, objects, "one", SystemClock())
+    running = ServiceProxy(nodes, objects, "one", NodeProblems(), SystemClock())
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
     await wait_until_answered(pods[0], pods[0].address)
     part["endpoints"] = [endpoint(pods[1].address, "one")]

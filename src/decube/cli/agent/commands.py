@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Annotated
@@ -169,21 +170,20 @@ def check(
 ) -> int:
     """Show what this machine has and lacks to run pods.
 
-    The exit code is 1 if something is missing.
+    It starts a pod, and sends traffic from a pod to a pod, a Service, DNS and the
+    API. On a node it uses the real network, elsewhere a trial network. It needs no
+    registry and leaves nothing behind. The exit code is 1 if something is wrong.
 
     For example:
 
         decube agent check
     """
-    from decube.parts.orchestrator.agent.requirements import Requirement, check_machine
-
     import_structlog()
-
-    async def collect() -> list[Requirement]:
-        return [one async for one in check_machine(containerd)]
+    from decube.parts.orchestrator.agent.requirements import check_machine
 
     log_to_stderr()
-    found = asyncio.run(collect())
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # It removes its trial pods.
+    found = asyncio.run(check_machine(containerd))
     if output in ("json", "yaml"):
         items = [{"name": one.name, "ok": one.is_met, "found": one.found} for one in found]
         print_object({"requirements": items}, output)

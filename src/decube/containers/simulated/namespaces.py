@@ -63,13 +63,13 @@ def create(kinds: frozenset[str], hostname: str, sysctls: Mapping[str, str]) -> 
     return Namespaces(opened)
 
 
-def socket_in(place: str) -> socket.socket:
+def socket_in(place: str, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
     """Return a new socket in a network namespace. This thread is in it for a moment."""
     own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
     other = os.open(place, os.O_RDONLY)
     try:
         check(SYSTEM.setns(other, KINDS["net"]))
-        return socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        return socket.socket(socket.AF_INET, kind)
     finally:
         check(SYSTEM.setns(own, KINDS["net"]))
         os.close(own)

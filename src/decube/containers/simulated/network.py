@@ -14,15 +14,16 @@ from decube.kit.memory_files import memory_file
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
-_PLUGINS: Final = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni"
+_PLUGINS: Final = ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni")
 
 
 class PodNetworks:
     """Calls the plugins of the first configuration in a directory, which can change."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, plugins: Sequence[str] = _PLUGINS) -> None:
+        self._plugins = plugins
         self._directory = directory
 
     def problem(self) -> str:
@@ -39,14 +40,15 @@ class PodNetworks:
             raise Unavailable(f"cni plugin not initialized: {problem}")
         result: dict[str, Any] = {}
         for settings in self._settings(ports):
-            result = await _call("ADD", pod_id, place, _with_result(settings, result)) or result
+            given = _with_result(settings, result)
+            result = await _call("ADD", pod_id, place, given, self._plugins) or result
         return [one["address"].partition("/")[0] for one in result.get("ips", ())]
 
     async def remove(self, pod_id: str, place: str, ports: Iterable[pb.PortMapping]) -> None:
         """Free the addresses of a pod. Raises `Unavailable`."""
         if not self.problem():
             for settings in reversed(self._settings(ports)):
-                await _call("DEL", pod_id, place, settings)
+                await _call("DEL", pod_id, place, settings, self._plugins)
 
     def _settings(self, ports: Iterable[pb.PortMapping]) -> list[dict[str, Any]]:
         """Return what each plugin is given."""
@@ -74,9 +76,11 @@ def _with_result(settings: dict[str, Any], result: dict[str, Any]) -> dict[str, 
     return {**settings, "prevResult": result} if result else settings
 
 
-async def _call(command: str, pod_id: str, place: str, settings: dict[str, Any]) -> dict[str, Any]:
+async def _call(
+    command: str, pod_id: str, place: str, settings: dict[str, Any], places: Sequence[str]
+) -> dict[str, Any]:
     """Run a plugin, and return its result. Raises `Unavailable` with its reason."""
-    name, places = settings["type"], _PLUGINS.split(":")
+    name = settings["type"]
     program = next((path for one in places if (path := Path(one, name)).exists()), Path(name))
     variables = {
         "PATH": os.environ.get("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"),
@@ -84,7 +88,7 @@ async def _call(command: str, pod_id: str, place: str, settings: dict[str, Any])
         "CNI_CONTAINERID": pod_id,
         "CNI_NETNS": place,
         "CNI_IFNAME": "eth0",
-        "CNI_PATH": _PLUGINS,
+        "CNI_PATH": ":".join(places),
     }
     with os.fdopen(memory_file("settings"), "w+b") as given:
         given.write(json.dumps(settings).encode())

@@ -1,4 +1,4 @@
-"""Writes events about the pods of a node. They are written later, and never delay a pod."""
+"""Writes events about a node and its pods. They are written later, and never delay a pod."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Events:
         self, pod: Object, reason: str, text: str, *, container: str = "", is_warning: bool = False
     ) -> None:
         """Record what happened to a pod or to one of its containers."""
-        metadata, now = pod["metadata"], rfc3339(self._clock.now())
+        metadata = pod["metadata"]
         about = {
             "kind": "Pod",
             "apiVersion": "v1",
@@ -45,10 +45,20 @@ class Events:
             "uid": metadata["uid"],
             **({"fieldPath": f"spec.containers{{{container}}}"} if container else {}),
         }
+        self._enqueue(about, reason, text, is_warning=is_warning)
+
+    def record_for_node(self, reason: str, text: str, *, is_warning: bool = False) -> None:
+        """Record what happened to the node."""
+        # `kubectl describe node` looks for the name as the uid, which is what kubelet writes.
+        about = {"kind": "Node", "apiVersion": "v1", "name": self._node, "uid": self._node}
+        self._enqueue(about, reason, text, is_warning=is_warning)
+
+    def _enqueue(self, about: Object, reason: str, text: str, *, is_warning: bool) -> None:
+        now = rfc3339(self._clock.now())
         event = {
             "metadata": {
-                "generateName": f"{metadata['name']}.",
-                "namespace": metadata["namespace"],
+                "generateName": f"{about['name']}.",
+                "namespace": about.get("namespace", "default"),
             },
             "involvedObject": about,
             "reason": reason,

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.agent.health import send_heartbeats, serve_health
 from decube.parts.orchestrator.agent.joining import Renewal
 from decube.parts.orchestrator.agent.machine import PODS_MAX, Machine
 from decube.parts.orchestrator.agent.network.policies import Policies
-from decube.parts.orchestrator.agent.network.running import run_network
+from decube.parts.orchestrator.agent.network.running import Network
 from decube.parts.orchestrator.agent.network.setup import is_free
 from decube.parts.orchestrator.agent.pressure import evict_when_short
 from decube.parts.orchestrator.agent.references import References
@@ -42,6 +42,7 @@ from decube.parts.orchestrator.agent.servers import Servers
 from decube.parts.orchestrator.agent.storage_limits import evict_beyond_limits
 from decube.parts.orchestrator.agent.streams.tasks import Tasks
 from decube.parts.orchestrator.agent.usage import report_usage
+from decube.parts.orchestrator.node_problems import NodeProblems
 from decube.parts.orchestrator.resources.number_ranges import DNS_ADDRESS
 from decube.parts.orchestrator.services import ServiceObjects
 from decube.parts.orchestrator.version import SERVED
@@ -87,7 +88,10 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
     facts = Facts(options.logs, machine.memory_bytes, dns=(DNS_ADDRESS,))
     objects = ServiceObjects(api)
     manifests = Manifests(options.static_pods, options.name, clock)
-    policies = Policies(api, access, runtime, options.name, clock) if is_free(options.cni) else None
+    owns_network = is_free(options.cni)
+    problems, policies = NodeProblems(owns_network=owns_network), None
+    if owns_network:
+        policies = Policies(api, access, runtime, options.name, clock, problems=problems)
     references = References(api, objects.services, machine.allocatable(), clock)
     csi = Csi(api, references, options, clock)
     node = Node(
@@ -105,10 +109,13 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
     )
     own = {"fieldSelector": f"metadata.name={options.name}"}
     nodes = SharedFollower(Follower(api, Resource("v1", "nodes"), own))
-    registration = Registration(api, runtime, machine, nodes, clock)
+    registration = Registration(
+        api, runtime, machine, nodes, clock, problems=problems, events=node.events
+    )
     pods = Pods(api, node, Admission(options.unsafe_sysctls, registration.allocatable))
     await _register(registration, manifests)
     cleaning = Cleaning(runtime, facts, clock)
+    network = Network(api, options, problems, clock)
     about = _about(options, version, access)
     work: dict[str, Work] = {
         "registration": partial(registration.run, ready),
@@ -125,16 +132,7 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         "cleaning": cleaning.run,
         "streams": Tasks(servers, node).run,
         "health": partial(serve_health, options.health, about),
-        "network": partial(
-            run_network,
-            api,
-            servers.places,
-            nodes,
-            objects,
-            policies=policies,
-            options=options,
-            clock=clock,
-        ),
+        "network": partial(network.run, servers.places, nodes, objects, policies),
     }
     if containerd.is_own():
         work["containerd"] = partial(containerd.keep, clock)

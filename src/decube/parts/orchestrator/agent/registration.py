@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import structlog
@@ -9,7 +11,8 @@ import structlog
 from decube.client.kubernetes.node_leases import RENEWAL_S, ensure_lease, lease_of, renew
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError
-from decube.parts.orchestrator.resources.conditions import readiness
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.resources.conditions import find
 from decube.parts.orchestrator.resources.provisioning import OFFERS_LOCAL
 
 if TYPE_CHECKING:
@@ -19,7 +22,9 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.sharing import SharedFollower
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.machine import Machine
+    from decube.parts.orchestrator.node_problems import NodeProblems, Problem
     from decube.parts.orchestrator.resources.kinds import Object
 
 _NODES: Final = Resource("v1", "nodes")
@@ -33,13 +38,16 @@ _log = structlog.get_logger("decube.agent")
 class Registration:
     """The node in the API."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - what the agent decides
         self,
         api: Kubernetes,
         runtime: ContainerRuntime,
         machine: Machine,
         nodes: SharedFollower,
         clock: Clock,
+        *,
+        problems: NodeProblems,
+        events: Events,
     ) -> None:
         """`nodes` has the node as others see it."""
         self._api = api
@@ -47,6 +55,10 @@ class Registration:
         self._runtime = runtime
         self._machine = machine
         self._clock = clock
+        self._problems = problems
+        self._events = events
+        self._logged: dict[Problem, str] = {}
+        self._announced: dict[Problem, str] = {}
         self._said: Any = None
         self._said_s = 0.0
         self._lease: Object | None = None
@@ -58,7 +70,7 @@ class Registration:
         machine = self._machine
         annotations = {OFFERS_LOCAL: "local"}
         metadata = {"name": machine.name, "labels": machine.labels(), "annotations": annotations}
-        status = machine.status(await self._problems(), self._clock.now())
+        status = self._status(await self._runtime_problems())
         node = {"metadata": metadata, "spec": {}, "status": status}
         try:
             found: Object = await self._api.call("POST", _NODES.path(), node)
@@ -89,7 +101,20 @@ class Registration:
                 if not is_lost:
                     _log.warning("the server does not hear this node", error=error.message)
                 is_lost, self._lease = True, None
-            await self._clock.sleep(RENEWAL_S if self._is_well else _LOOK_S)
+            await self._pause()
+
+    async def _pause(self) -> None:
+        """Wait for the next renewal, or for a change of the problems."""
+        await self._clock.sleep(_LOOK_S)
+        if self._is_well:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(RENEWAL_S - _LOOK_S):
+                    await self._problems.changed.wait()
+        self._problems.changed.clear()
+        for problem, message in self._problems.messages.items():
+            if self._logged.get(problem) != message:
+                _log.warning("this node has a problem", reason=problem.reason, error=message)
+        self._logged = dict(self._problems.messages)
 
     async def _renew(self) -> None:
         name, now = self._machine.name, self._clock.now()
@@ -99,23 +124,50 @@ class Registration:
     async def _report(self) -> None:
         """Write the status if something but its times has changed, or after five minutes.
 
-        The server may have marked the node as silent since then.
+        The server can have another one: it marks silent nodes, and it can have been restored.
         """
-        problems = await self._problems()
+        problems = await self._runtime_problems()
         self._is_well = not problems
-        status = self._machine.status(problems, self._clock.now())
-        said = [
-            {name: value for name, value in one.items() if not name.endswith("Time")}
-            for one in status["conditions"]
-        ]
-        now_s = self._clock.monotonic_s()
-        seen = self._nodes.objects.get(("", self._machine.name), {})
-        is_current = said == self._said and readiness(seen) != "Unknown"
+        status = self._status(problems)
+        said = [_without_times(condition) for condition in status["conditions"]]
+        now_s, seen = self._clock.monotonic_s(), self._seen_conditions()
+        is_current = said == self._said and all(
+            not seen or _without_times(find(seen, condition["type"])) == condition
+            for condition in said
+        )
         if not is_current or now_s - self._said_s >= _STATUS_S:
             await self._write_status(status)
             self._said, self._said_s = said, now_s
+        self._announce()
 
-    async def _problems(self) -> dict[str, str]:
+    def _seen_conditions(self) -> list[Object]:
+        seen = self._nodes.objects.get(("", self._machine.name), {})
+        return seen.get("status", {}).get("conditions") or []
+
+    def _status(self, runtime_problems: dict[str, str]) -> Object:
+        """Return the status. A condition keeps the time of its last transition."""
+        now, seen = self._clock.now(), self._seen_conditions()
+        status = self._machine.status(runtime_problems, now)
+        times = dict.fromkeys(("lastHeartbeatTime", "lastTransitionTime"), rfc3339(now))
+        # Scripts take the last condition for `Ready`, as it is with kubelet.
+        status["conditions"][:0] = ({**found, **times} for found in self._problems.conditions())
+        for condition in status["conditions"]:
+            before = find(seen, condition["type"])
+            if before.get("status") == condition["status"] and before.get("lastTransitionTime"):
+                condition["lastTransitionTime"] = before["lastTransitionTime"]
+        return status
+
+    def _announce(self) -> None:
+        """Record an event for each problem that is new, has changed or is gone."""
+        current = dict(self._problems.messages)
+        for problem, message in current.items():
+            if self._announced.get(problem) != message:
+                self._events.record_for_node(problem.reason, message, is_warning=True)
+        for problem in self._announced.keys() - current.keys():
+            self._events.record_for_node("ProblemResolved", f"{problem.reason} is resolved")
+        self._announced = current
+
+    async def _runtime_problems(self) -> dict[str, str]:
         """Return why no pod can start now."""
         try:
             return await self._runtime.problems()
@@ -131,3 +183,7 @@ class Registration:
             media_type="application/strategic-merge-patch+json",
         )
         return found
+
+
+def _without_times(condition: Object) -> Object:
+    return {name: value for name, value in condition.items() if not name.endswith("Time")}

@@ -1,24 +1,27 @@
 """What a machine needs to run pods, and how to get it.
 
-Packages and settings are looked up. The last requirement is a pod, which shows the rest.
+Packages and settings are looked up. A trial pod and real traffic show the rest.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
+import socket as sockets
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_settings import PLUGINS, can_raise_priority, version_in
 from decube.containers.own_containerd import OwnContainerd
-from decube.kit.errors import DecubeError, Unimplemented
+from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 from decube.parts.orchestrator.agent.cgroups import find_cgroup_problem
+from decube.parts.orchestrator.agent.traffic.checking import check_traffic
 from decube.parts.orchestrator.agent.trial import try_pod
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable, Iterator
+    from collections.abc import Iterable, Iterator
 
 _NEEDED_PLUGINS: Final = ("bridge", "host-local", "loopback", "portmap")
 _PROGRAMS: Final = (("ip", "iproute2"), ("nft", "nftables"), ("conntrack", "conntrack"))
@@ -34,28 +37,50 @@ class Requirement(NamedTuple):
     remedy: str = ""
 
 
-async def check_machine(socket: Path) -> AsyncIterator[Requirement]:
-    """Yield all requirements. A containerd that an agent would start runs only during this."""
+async def check_machine(socket: Path) -> list[Requirement]:
+    """Return all requirements. Raises `Unavailable` while another check runs."""
     is_root = os.geteuid() == 0
-    yield Requirement("root", is_root, "yes" if is_root else "no", "run the agent as root")
+    found = [Requirement("root", is_root, "yes" if is_root else "no", "run the agent as root")]
+    with _only_check():
+        settings, of_runtime = await _check_runtime(socket)
+        found += of_runtime
+        if is_root and _plugins(settings).is_met:
+            async for name, outcome, remedy in check_traffic(settings.networks, settings.plugins):
+                found.append(Requirement(name, *outcome, remedy))
+    return found
+
+
+@contextmanager
+def _only_check() -> Iterator[None]:
+    """Exclude other checks, which use the same trial pods. An abstract socket leaves no file."""
+    with sockets.socket(sockets.AF_UNIX) as lock:
+        try:
+            lock.bind("\0decube-agent-check")
+        except OSError as error:
+            text = "another `decube agent check` runs on this machine"
+            raise Unavailable(text, hint="try again when it has finished") from error
+        yield
+
+
+async def _check_runtime(socket: Path) -> tuple[Settings, list[Requirement]]:
+    """Start a pod. A containerd that an agent would start runs only during this."""
     own = OwnContainerd(socket)
     runtime, is_started = ContainerRuntime(socket), False
     try:
         is_started = await own.ensure()
         version = await runtime.version()
-        settings = await runtime.settings()
+        settings = Settings(version, await runtime.settings())
     except DecubeError as error:
-        yield _without_runtime(socket, error)
-        for one in _of_the_machine(Settings("", {})):
-            yield one
+        unknown = Settings("", {})
+        return unknown, [_without_runtime(socket, error), *_of_the_machine(unknown)]
     else:
         found = f"{version}, which the agent starts" if is_started else version
-        yield Requirement("container runtime", is_met=True, found=found)
-        known = Settings(version, settings)
-        for one in _of_the_machine(known):
-            yield one
         problem = await try_pod(runtime)
-        yield Requirement("a pod", problem is None, *(problem or ("starts",)))
+        return settings, [
+            Requirement("container runtime", is_met=True, found=found),
+            *_of_the_machine(settings),
+            Requirement("a pod", problem is None, *(problem or ("starts",))),
+        ]
     finally:
         await runtime.close()
         if is_started:
@@ -67,6 +92,18 @@ class Settings(NamedTuple):
 
     version: str
     values: dict[str, Any]
+
+    @property
+    def plugins(self) -> list[str]:
+        """The directories in which the runtime looks for CNI plugins."""
+        cni = self.values.get("cni") or {}
+        found = cni.get("binDirs") or [*filter(None, [cni.get("binDir")])] or PLUGINS
+        return [str(directory) for directory in found]
+
+    @property
+    def networks(self) -> Path:
+        """The directory of the CNI configuration."""
+        return Path((self.values.get("cni") or {}).get("confDir") or "/etc/cni/net.d")
 
     def place(self, part: str = "") -> str:
         """Return where `config.toml` has the settings of pods."""
@@ -107,11 +144,10 @@ def _of_the_machine(settings: Settings) -> Iterator[Requirement]:
 
 def _plugins(settings: Settings) -> Requirement:
     """Look where the runtime looks."""
-    cni = settings.values.get("cni") or {}
-    used = cni.get("binDirs") or [one for one in [cni.get("binDir")] if one] or PLUGINS
+    used = settings.plugins
     if not (missing := _missing_plugins(map(Path, used))):
         return Requirement("CNI plugins", is_met=True, found="complete")
-    found = f"missing in {', '.join(map(str, used))}: {', '.join(missing)}"
+    found = f"missing in {', '.join(used)}: {', '.join(missing)}"
     remedy = "apt-get install containernetworking-plugins"
     for place in PLUGINS:
         if not _missing_plugins([place]):

@@ -6,13 +6,13 @@ While the server of the API is away, the zone stays as it is.
 from __future__ import annotations
 
 import asyncio
+import struct
 from typing import TYPE_CHECKING, Final
-
-import structlog
 
 from decube.kit.errors import Invalid
 from decube.kit.portions import in_portions
 from decube.parts.orchestrator.dns.records import names_of
+from decube.parts.orchestrator.node_problems import DNS_DEGRADED, Problem
 from decube.parts.orchestrator.services import SlicesOfServices
 
 if TYPE_CHECKING:
@@ -20,17 +20,20 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.sharing import SharedFollower
     from decube.parts.orchestrator.dns.records import Names
     from decube.parts.orchestrator.dns.zone import Zone
+    from decube.parts.orchestrator.node_problems import NodeProblems
     from decube.parts.orchestrator.services import ServiceObjects
 
 _AT_ONCE: Final = 50
 """Changes between which questions can wait."""
-_log = structlog.get_logger("decube.dns")
+_NO_NAMES: Final = Problem(DNS_DEGRADED, "ServiceWithoutNames")
 
 
 class ClusterNames:
     """Follows services and their endpoints."""
 
-    def __init__(self, objects: ServiceObjects, zone: Zone) -> None:
+    def __init__(self, objects: ServiceObjects, zone: Zone, problems: NodeProblems) -> None:
+        self._problems = problems
+        self._invalid: dict[str, str] = {}
         self._zone = zone
         self._objects = objects
         self._slices = SlicesOfServices()
@@ -51,6 +54,7 @@ class ClusterNames:
                 for key, found in portion:
                     for service in self._slices.replace(key, found) if is_slice else (key,):
                         self._update(service)
+            self._problems.report_each(_NO_NAMES, self._invalid)
             self._unknown.discard(follower)
             if not self._unknown:
                 self._zone.is_complete = True
@@ -59,10 +63,12 @@ class ClusterNames:
     def _update(self, key: Key) -> None:
         service = self._objects.services.objects.get(key)
         names: Names = {}
+        title = f"Service {key[0]}/{key[1]}"
+        self._invalid.pop(title, None)
         if service is not None:
             try:
                 names = names_of(service, self._slices.of(key), self._zone.domain)
-            except (Invalid, ValueError) as error:
+            except (Invalid, ValueError, LookupError, TypeError, struct.error) as error:
                 # One service must not end the names of all others.
-                _log.warning("a service has no names", service="/".join(key), error=str(error))
+                self._invalid[title] = f"it has no names: {error}"
         self._zone.replace(key, names)

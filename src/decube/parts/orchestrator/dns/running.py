@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.kit.errors import system_reason
 from decube.parts.orchestrator.dns.answering import Answers
 from decube.parts.orchestrator.dns.following import ClusterNames
 from decube.parts.orchestrator.dns.forwarding import Forwarder
 from decube.parts.orchestrator.dns.serving import DatagramServer, StreamServer, listening_sockets
 from decube.parts.orchestrator.dns.zone import Zone
+from decube.parts.orchestrator.node_problems import DNS_DEGRADED, Problem
 
 if TYPE_CHECKING:
     import socket
@@ -20,9 +22,11 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.dns.name_servers import NameServer
+    from decube.parts.orchestrator.node_problems import NodeProblems
     from decube.parts.orchestrator.services import ServiceObjects
 
 _RETRY_S: Final = 2.0
+_NOT_LISTENING: Final = Problem(DNS_DEGRADED, "DNSNotListening")
 _log = structlog.get_logger("decube.dns")
 
 
@@ -41,6 +45,7 @@ class ClusterDns:
         upstreams: Callable[[], Sequence[NameServer]],
         clock: Clock,
         *,
+        problems: NodeProblems,
         domain: str = "cluster.local",
     ) -> None:
         self.port = port
@@ -48,8 +53,9 @@ class ClusterDns:
         self._listening = asyncio.Event()
         self._upstreams = upstreams
         self._clock = clock
+        self._problems = problems
         self._zone = Zone(domain, address)
-        self._names = ClusterNames(objects, self._zone)
+        self._names = ClusterNames(objects, self._zone, problems)
         self._answers = Answers(self._zone, Forwarder(self._others, clock))
 
     async def run(self) -> None:
@@ -71,15 +77,16 @@ class ClusterDns:
 
     async def _listen(self) -> tuple[socket.socket, socket.socket]:
         """Wait until no other server has the port: the other tasks of an agent do not need it."""
-        is_reported = False
         while True:
             try:
-                return listening_sockets(self._address, self.port)
+                sockets = listening_sockets(self._address, self.port)
             except OSError as error:
-                if not is_reported:
-                    _log.warning("DNS cannot listen", address=self._address, reason=str(error))
-                is_reported = True
+                text = f"DNS cannot listen at {self._address}:{self.port}: {system_reason(error)}"
+                self._problems.report(_NOT_LISTENING, text)
                 await self._clock.sleep(_RETRY_S)
+            else:
+                self._problems.clear(_NOT_LISTENING)
+                return sockets
 
     def _others(self) -> list[NameServer]:
         """Return the servers without this one, which the machine itself can use."""

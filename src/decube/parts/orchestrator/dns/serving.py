@@ -30,7 +30,7 @@ _IDLE_S_MAX: Final = 10.0
 _AT_ONCE: Final = 64
 """Questions that are read before other tasks of the process run."""
 _SIZE_MAX: Final = 4096
-_IP_FREEBIND: Final = 15
+IP_FREEBIND: Final = 15
 _IPV6_FREEBIND: Final = 78
 
 
@@ -44,7 +44,7 @@ def listening_sockets(address: str, port: int) -> tuple[socket.socket, socket.so
         for one in (stream, datagrams):
             one.settimeout(0)
             if family == socket.AF_INET:
-                one.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
+                one.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
             else:
                 one.setsockopt(socket.IPPROTO_IPV6, _IPV6_FREEBIND, 1)
             one.bind((address, port or stream.getsockname()[1]))

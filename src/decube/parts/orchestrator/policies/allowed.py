@@ -107,4 +107,6 @@ def _numbers(port: Object) -> str:
     if port.get("port") is None:
         return f"ip protocol {protocol}"
     first = int(port["port"])
-    return f"ip protocol {protocol} th dport {first}-{int(port.get('endPort') or first)}"
+    last = int(port.get("endPort") or first)
+    # nft 1.0.2 rejects a range of one port.
+    return f"ip protocol {protocol} th dport {first}" + (f"-{last}" if last != first else "")

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from functools import lru_cache
 from hashlib import shake_128
+from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.resources.rules.core.values import PROTOCOLS
 from decube.parts.orchestrator.service_proxy.backends import Backends, backends_of
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Collection, Iterator, Mapping
 
     from decube.client.kubernetes.objects import Object
 
@@ -19,6 +21,10 @@ LOCAL_SERVICES: Final = frozenset({("default", "kubernetes"), ("kube-system", "k
 _FEW: Final = 16
 _SLOTS_OF_FEW: Final = 64
 _SLOTS_OF_MANY: Final = 1024
+_BYTE: Final = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
+_PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"
+_TARGET: Final = re.compile(rf"{_BYTE}(?:\.{_BYTE}){{3}}(?: \. \d+)? \. {_PORT}", re.ASCII)
+"""An address of a Service, or an endpoint. It is much faster than `ipaddress`."""
 
 
 class Node(NamedTuple):
@@ -78,6 +84,17 @@ def frontends_of(
         if has_more:
             found.update(_outer(service, port, backends, node))
     return found, local
+
+
+def validate_frontends(frontends: Mapping[str, Frontend]) -> None:
+    """Raise `ValueError` for an address, port or range that cannot be part of a rule."""
+    for address, frontend in frontends.items():
+        for target in (address, *frontend.endpoints, *(frontend.endpoints_for_others or ())):
+            if not _TARGET.fullmatch(target):
+                host, *_, port = target.split(" . ")
+                raise ValueError(f"{host}:{port} is not an IPv4 address with a port")
+        for source in frontend.sources:
+            IPv4Network(source, strict=False)
 
 
 def _outer(

@@ -12,14 +12,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
-import structlog
+
+from decube.kit.errors import system_reason
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.service_proxy.wanted import Wanted
 
 _REQUEST_S_MAX: Final = 5.0
 _HEAD_BYTES_MAX: Final = 16 * 1024
-_log = structlog.get_logger("decube.service_proxy")
 
 
 class HealthChecks:
@@ -28,19 +28,15 @@ class HealthChecks:
     def __init__(self, wanted: Wanted) -> None:
         self._wanted = wanted
         self._servers: dict[int, asyncio.Server] = {}
-        self._busy: set[int] = set()
-
-    @property
-    def is_incomplete(self) -> bool:
-        """Whether another program had one of the ports."""
-        return bool(self._busy)
+        self.failures: dict[int, str] = {}
+        """The ports that cannot be opened, with the reasons."""
 
     async def update(self) -> None:
         """Open the ports that Services have now, and close the others."""
         ports = set(self._wanted.health_ports.values())
         for port in self._servers.keys() - ports:
             self._servers.pop(port).close()
-        reported, self._busy = self._busy, set()
+        self.failures = {}
         for port in ports - self._servers.keys():
             try:
                 self._servers[port] = await asyncio.start_server(
@@ -50,9 +46,7 @@ class HealthChecks:
                     limit=_HEAD_BYTES_MAX,
                 )
             except OSError as error:
-                self._busy.add(port)
-                if port not in reported:
-                    _log.warning("a health port cannot be opened", port=port, reason=error.strerror)
+                self.failures[port] = f"cannot open the health port {port}: {system_reason(error)}"
 
     def close(self) -> None:
         """Close all ports."""

@@ -2,6 +2,9 @@
 
 A table that exists is replaced in one transaction of `nft`, also after an agent has started. The
 elements of a table that this process knows are changed directly, which takes a tenth of the time.
+
+If a transaction fails, the features and addresses that cause it are left out and reported in
+`failures`, so that all other Services work.
 """
 
 from __future__ import annotations
@@ -10,23 +13,34 @@ import asyncio
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.service_proxy.diagnosis import find_missing_features, find_rejected
 from decube.parts.orchestrator.service_proxy.elements import can_change, encode
 from decube.parts.orchestrator.service_proxy.netlink import send
-from decube.parts.orchestrator.service_proxy.programs import commit, forget_connections, has_table
-from decube.parts.orchestrator.service_proxy.table import FIRST_CHAINS, FIRST_TABLE, Changes
+from decube.parts.orchestrator.service_proxy.programs import (
+    commit,
+    forget_connections,
+    has_rules,
+    has_table,
+)
+from decube.parts.orchestrator.service_proxy.table import (
+    FIRST_CHAINS,
+    TABLE,
+    Changes,
+    empty_table,
+    features_of,
+    without,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from decube.parts.orchestrator.service_proxy.frontends import Frontend
+    from decube.parts.orchestrator.service_proxy.table import Feature
     from decube.parts.orchestrator.service_proxy.wanted import Wanted
 
 _UDP: Final = " . 17 . "
 _AT_ONCE: Final = 5
-
-
-class _NewChainsError(Exception):
-    """The table lacks chains, which only a new table can get."""
 
 
 class KernelRules:
@@ -40,33 +54,85 @@ class KernelRules:
         self._sets: dict[str, frozenset[str]] = {}
         self._moved: set[str] = set()
         """UDP addresses whose clients can still use an old endpoint."""
+        self._conntrack_error = ""
+        self._missing: dict[Feature, str] = {}
+        self._rejected: dict[str, str] = {}
 
     async def apply(self, wanted: Wanted) -> None:
         """Commit all changes in one transaction. Raises `Unavailable`."""
         try:
             await self._commit(wanted)
-        except _NewChainsError:
-            # Nothing was changed. The next attempt replaces the table.
+        except Unavailable:
+            while wanted.is_outdated:
+                wanted.update()
+            await self._diagnose(wanted, wanted.frontends)
             await self._commit(wanted)
         if self._moved:
-            moved = {address: _endpoints(self._frontends.get(address)) for address in self._moved}
+            await self._forget_moved()
+
+    async def verify(self, wanted: Wanted) -> None:
+        """Reset `is_known` if the rules are gone, or more would load. Raises `Unavailable`."""
+        if not (await has_rules(TABLE, "arriving") and await has_rules(TABLE, "own")):
+            self.is_known = False
+        elif self.failures(wanted):
+            await self._diagnose(wanted, self._rejected)
+
+    def failures(self, wanted: Wanted) -> dict[str, str]:
+        """Return the addresses that do not work as wanted, with the reasons."""
+        found = dict.fromkeys(
+            self._moved, f"UDP clients keep old endpoints: {self._conntrack_error}"
+        )
+        for address, frontend in wanted.frontends.items() if self._missing else ():
+            for feature in sorted(features_of(frontend) & self._missing.keys()):
+                found[address] = f"{feature} is not available: {self._missing[feature]}"
+        found |= self._rejected
+        return {address: text for address, text in found.items() if address in wanted.frontends}
+
+    async def _diagnose(self, wanted: Wanted, addresses: Iterable[str]) -> None:
+        """Find the missing features, and those of these addresses that are rejected."""
+        missing = await find_missing_features()
+        frontends = {
+            address: without(wanted.frontends[address], missing)
+            for address in addresses
+            if address in wanted.frontends
+        }
+
+        def transaction_of(group: Sequence[str]) -> str:
+            changes = Changes(set(FIRST_CHAINS))
+            for address in group:
+                changes.move(address, None, frontends[address])
+            return empty_table(missing) + changes.text()
+
+        rejected = await find_rejected(list(frontends), transaction_of)
+        if (missing.keys(), rejected.keys()) != (self._missing.keys(), self._rejected.keys()):
+            self.is_known = False
+        self._missing, self._rejected = missing, rejected
+
+    async def _forget_moved(self) -> None:
+        """End the UDP connections to removed endpoints. The next `apply` repeats what fails."""
+        moved = {address: _endpoints(self._frontends.get(address)) for address in self._moved}
+        try:
             await forget_connections(moved)
+        except Unavailable as error:
+            self._conntrack_error = error.message
+            self._moved &= self._frontends.keys()
+        else:
             self._moved.clear()
 
     async def _commit(self, wanted: Wanted) -> None:
-        """Try it once. Raises `_NewChainsError` and `Unavailable`; then the table is not known."""
+        """Try it once. Raises `Unavailable`; then the table is not known."""
         is_new, self.is_known = not self.is_known, False
         steps = self._steps(wanted, is_new=is_new)
         if not is_new:
-            await _change([*_without_chains(steps)])
+            await _change([*steps])
         elif await has_table():
             # Connections find the old rules until all new ones are there.
-            texts = (text for one in steps if (text := one.text()))
-            await commit(chain((FIRST_TABLE,), texts))
+            texts = (text for step in steps if (text := step.text()))
+            await commit(chain((empty_table(self._missing),), texts))
         else:
             # Only `nft` can add the ranges of pods, which are the first step.
-            first = asyncio.ensure_future(commit((FIRST_TABLE, next(steps).text())))
-            await _fill(_without_chains(steps), first)
+            first = commit((empty_table(self._missing), next(steps).text()))
+            await _fill(steps, asyncio.ensure_future(first))
         self.is_known = True
 
     def close(self) -> None:
@@ -97,6 +163,10 @@ class KernelRules:
         changes = Changes(self._chains)
         for address in addresses:
             old, new = self._frontends.get(address), wanted.frontends.get(address)
+            if address in self._rejected:
+                new = None
+            elif self._missing and new is not None:
+                new = without(new, self._missing)
             changes.move(address, old, new)
             # Clients of a new address can have sent packets before it led anywhere.
             if _UDP in address and (old is None or _endpoints(old) - _endpoints(new)):
@@ -106,14 +176,6 @@ class KernelRules:
             else:
                 self._frontends[address] = new
         return changes
-
-
-def _without_chains(steps: Iterable[Changes]) -> Iterator[Changes]:
-    """Yield changes that an existing table can get. Raises `_NewChainsError`."""
-    for one in steps:
-        if one.needs_chains:
-            raise _NewChainsError
-        yield one
 
 
 async def _fill(parts: Iterator[Changes], running: asyncio.Future[None]) -> None:

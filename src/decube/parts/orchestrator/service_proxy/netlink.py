@@ -6,6 +6,7 @@ import errno
 import os
 import socket
 import struct
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Unavailable
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _NETFILTER: Final = 12
-_GET_TABLE: Final = 0x0A01
+_GET_TABLE, _NEW_RULE, _GET_RULE = 0x0A01, 0x0A06, 0x0A07
+_DUMP: Final = 0x300
 REQUEST, ACKNOWLEDGE = 0x001, 0x004
 _ERROR: Final = 2
 _HEAD: Final = struct.Struct("=LHHLL")
@@ -48,23 +50,39 @@ def has_ipv4_table(name: str) -> bool:
     return not error
 
 
+def has_ipv4_rules(table: str, chain: str) -> bool:
+    """Return whether a chain exists and has a rule. Raises `Unavailable`."""
+    names = attribute(1, f"{table}\0".encode()) + attribute(2, f"{chain}\0".encode())
+    with _kernel() as kernel:
+        kernel.send(message(_GET_RULE, REQUEST | _DUMP, 1, ABOUT_IPV4 + names))
+        _, kind, *_ = _HEAD.unpack_from(kernel.recv(1 << 16))
+    return bool(kind == _NEW_RULE)
+
+
+@contextmanager
+def _kernel() -> Iterator[socket.socket]:
+    """Open a socket to nftables. Its errors become `Unavailable`."""
+    try:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER) as kernel:
+            kernel.settimeout(_ANSWER_S_MAX)
+            yield kernel
+    except OSError as problem:
+        text = f"the kernel cannot be asked about services: {problem.strerror or problem}"
+        raise Unavailable(text) from problem
+
+
 def _ask(transaction: Transaction) -> int:
     """Return the first error, 0 without one."""
     batch, last = transaction
     error, number = 0, -1
-    try:
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER) as kernel:
-            kernel.settimeout(_ANSWER_S_MAX)
-            kernel.setsockopt(_OPTIONS, _SHORT_ANSWERS, 1)
-            kernel.setsockopt(socket.SOL_SOCKET, _SEND_BUFFER_FORCED, 2 * len(batch))
-            kernel.send(batch)
-            while not error and number != last:
-                for number, error in _answers(kernel.recv(1 << 16)):  # noqa: B007
-                    if error:
-                        break
-    except OSError as problem:
-        text = f"the kernel cannot be asked about services: {problem.strerror or problem}"
-        raise Unavailable(text) from problem
+    with _kernel() as kernel:
+        kernel.setsockopt(_OPTIONS, _SHORT_ANSWERS, 1)
+        kernel.setsockopt(socket.SOL_SOCKET, _SEND_BUFFER_FORCED, 2 * len(batch))
+        kernel.send(batch)
+        while not error and number != last:
+            for number, error in _answers(kernel.recv(1 << 16)):  # noqa: B007
+                if error:
+                    break
     return error
 
 

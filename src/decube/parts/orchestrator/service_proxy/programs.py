@@ -9,11 +9,9 @@ from asyncio.subprocess import PIPE
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import structlog
-
-from decube.kit.errors import DecubeError, Internal, Unavailable
+from decube.kit.errors import Internal, Unavailable
 from decube.kit.programs import run_program
-from decube.parts.orchestrator.service_proxy.netlink import has_ipv4_table
+from decube.parts.orchestrator.service_proxy.netlink import has_ipv4_rules, has_ipv4_table
 from decube.parts.orchestrator.service_proxy.table import REMOVAL, TABLE
 
 if TYPE_CHECKING:
@@ -25,7 +23,8 @@ _FLOW: Final = re.compile(
 _OWN_ROUTES: Final = "77"
 """Marks the routes of this proxy."""
 _END: Final = len("}\n")
-_log = structlog.get_logger("decube.service_proxy")
+_COMMIT_S_MAX: Final = 120.0
+_ERROR_MAX: Final = 300
 
 
 class Flow(NamedTuple):
@@ -35,15 +34,16 @@ class Flow(NamedTuple):
     endpoint: str
 
 
-async def commit(text: Iterable[str]) -> None:
+async def commit(text: Iterable[str], *, is_dry_run: bool = False) -> None:
     """Apply a transaction, which is one text in pieces. Raises `Unavailable`.
 
     `nft` reads the text while the rest of it is computed. The end of each piece waits for the
     next piece: if this process ends, `nft` finds an incomplete command and changes nothing.
     """
+    options = ("--check",) if is_dry_run else ()
     try:
         process = await asyncio.create_subprocess_exec(
-            "nft", "-f", "-", stdin=PIPE, stdout=PIPE, stderr=PIPE
+            "nft", *options, "-f", "-", stdin=PIPE, stdout=PIPE, stderr=PIPE
         )
     except OSError as error:
         raise Unavailable(f"cannot run nft: {error.strerror}") from error
@@ -52,16 +52,25 @@ async def commit(text: Iterable[str]) -> None:
         raise Internal("nft has no pipes")
     answers = asyncio.gather(output.read(), problem.read())
     try:
-        await _write(given, text)
-        _, reason = await answers
-    except BaseException:
+        async with asyncio.timeout(_COMMIT_S_MAX):
+            await _write(given, text)
+            _, reason = await answers
+    except BaseException as error:
         answers.cancel()
         with suppress(ProcessLookupError):
             process.kill()
         await process.wait()
+        if isinstance(error, TimeoutError):
+            raise Unavailable(f"nft has not finished within {_COMMIT_S_MAX:.0f} s") from error
         raise
     if await process.wait():
-        raise Unavailable(f"nft failed: {reason.decode(errors='replace')[:500].strip()}")
+        raise Unavailable(f"nft failed: {_first_error(reason.decode(errors='replace'))}")
+
+
+def _first_error(output: str) -> str:
+    """Return nft's first error and the command that it quotes, as one line."""
+    lines = [line.strip() for line in output.strip().splitlines()[:2]]
+    return " in: ".join(lines).split("Error: ", 1)[-1][:_ERROR_MAX]
 
 
 async def _write(given: asyncio.StreamWriter, text: Iterable[str]) -> None:
@@ -87,6 +96,11 @@ async def has_table(name: str = TABLE) -> bool:
     return await asyncio.to_thread(has_ipv4_table, name.removeprefix("ip "))
 
 
+async def has_rules(table: str, chain: str) -> bool:
+    """Return whether a chain has rules. Other programs can flush or remove it."""
+    return await asyncio.to_thread(has_ipv4_rules, table.removeprefix("ip "), chain)
+
+
 async def add_local_route(address: str) -> None:
     """Let this machine answer at an address. Raises `Unavailable`."""
     await run_program("ip", "route", "replace", "local", address, "dev", "lo", "proto", _OWN_ROUTES)
@@ -103,14 +117,11 @@ async def forget_connections(endpoints: Mapping[str, Collection[str]]) -> None:
     """End UDP connections to these addresses, unless they lead to one of the address's endpoints.
 
     The kernel remembers where the packets of a client went, and continues to send them there.
+    Raises `Unavailable`.
     """
-    try:
-        found = flows(await run_program("conntrack", "-L", "-p", "udp"))
-        for address, endpoint in found:
-            if address in endpoints and endpoint not in endpoints[address]:
-                await _forget(address, endpoint)
-    except DecubeError as error:
-        _log.warning("connections to removed UDP endpoints continue", error=str(error))
+    for address, endpoint in flows(await run_program("conntrack", "-L", "-p", "udp")):
+        if address in endpoints and endpoint not in endpoints[address]:
+            await _forget(address, endpoint)
 
 
 async def _forget(address: str, endpoint: str) -> None:

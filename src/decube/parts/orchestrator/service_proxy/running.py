@@ -10,9 +10,10 @@ import structlog
 from decube.client.kubernetes.following import Change
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.node_problems import PROXY_DEGRADED, Problem
 from decube.parts.orchestrator.service_proxy.health_checks import HealthChecks
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
-from decube.parts.orchestrator.service_proxy.programs import has_nftables, has_table
+from decube.parts.orchestrator.service_proxy.programs import has_nftables
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceRules
 from decube.parts.orchestrator.service_proxy.wanted import Wanted
 
@@ -21,13 +22,16 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.sharing import SharedFollower
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.node_problems import NodeProblems
     from decube.parts.orchestrator.services import ServiceObjects
 
 _OTHERS_PROXY: Final = "service.kubernetes.io/service-proxy-name"
 """A label of Services that another proxy serves."""
-_CHECK_S: Final = 30.0
-_CHECKS_UNTIL_REPLACED: Final = 60
-_RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
+_CHECK_S: Final = 10.0
+_REPLACE_S: Final = 1800.0
+_RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
+_NOT_LOADED: Final = Problem(PROXY_DEGRADED, "ServiceRulesFailed")
+_NOT_SERVED: Final = Problem(PROXY_DEGRADED, "ServiceNotServed")
 _log = structlog.get_logger("decube.service_proxy")
 
 
@@ -35,10 +39,16 @@ class ServiceProxy:
     """Leads connections to Services on one node. Its rules stay when it stops."""
 
     def __init__(
-        self, nodes: SharedFollower, objects: ServiceObjects, node: str, clock: Clock
+        self,
+        nodes: SharedFollower,
+        objects: ServiceObjects,
+        node: str,
+        problems: NodeProblems,
+        clock: Clock,
     ) -> None:
         """`nodes` has the node with this name."""
         self._clock = clock
+        self._problems = problems
         self._wanted = Wanted(node)
         self._rules = KernelRules() if has_nftables() else UserspaceRules()
         self._health = HealthChecks(self._wanted)
@@ -49,6 +59,7 @@ class ServiceProxy:
             (objects.slices, self._wanted.see_slices),
         )
         self._missing = len(self._followed)
+        self._is_check_due = False
 
     async def run(self) -> None:
         """Follow the cluster until cancelled. Raises `Unauthenticated`."""
@@ -58,7 +69,7 @@ class ServiceProxy:
             async with asyncio.TaskGroup() as tasks:
                 for follower, see in self._followed:
                     tasks.create_task(self._follow(follower, see), name="proxied-services")
-                tasks.create_task(self._check(), name="checked-service-rules")
+                tasks.create_task(self._request_checks(), name="checked-service-rules")
                 tasks.create_task(self._apply(), name="applied-services")
         finally:
             self._rules.close()
@@ -83,33 +94,39 @@ class ServiceProxy:
             await self._has_news.wait()
             self._has_news.clear()
             try:
+                if self._is_check_due:
+                    self._is_check_due = False
+                    await self._rules.verify(self._wanted)
                 await self._rules.apply(self._wanted)
             except Unavailable as error:
-                _log.warning("services could not be updated", error=str(error))
+                self._problems.report(_NOT_LOADED, f"Services cannot be updated: {error.message}")
                 self._has_news.set()
                 await delays.pause()
             else:
                 delays.reset()
                 await self._health.update()
+                self._problems.clear(_NOT_LOADED)
+                self._problems.report_each(_NOT_SERVED, self._failures())
 
-    async def _check(self) -> None:
-        """Replace the table at times, and soon after another program has removed it."""
-        checks = 0
+    def _failures(self) -> dict[str, str]:
+        """Return the Services that do not work completely, with the reasons."""
+        wanted, ports = self._wanted, self._health.failures
+        found = {key: ports[port] for key, port in wanted.health_ports.items() if port in ports}
+        for address, reason in self._rules.failures(wanted).items():
+            found[wanted.owner_of(address)] = reason
+        found |= wanted.invalid
+        return {f"Service {namespace}/{name}": text for (namespace, name), text in found.items()}
+
+    async def _request_checks(self) -> None:
+        """Let `_apply` verify the table and repeat what has failed. At times it replaces it."""
+        replaced_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_CHECK_S)
-            checks += 1
-            if self._health.is_incomplete:
-                self._has_news.set()
-            if isinstance(self._rules, UserspaceRules):
-                self._has_news.set()  # A port may be free now.
-                continue
-            try:
-                is_there = await has_table()
-            except Unavailable:
-                continue  # The next change reports it.
-            if not self._missing and (not is_there or checks >= _CHECKS_UNTIL_REPLACED):
-                checks = 0
+            if self._clock.monotonic_s() - replaced_s >= _REPLACE_S:
+                replaced_s = self._clock.monotonic_s()
                 self._rules.is_known = False
+            if not self._missing:
+                self._is_check_due = True
                 self._has_news.set()
 
 

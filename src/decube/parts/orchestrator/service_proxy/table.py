@@ -7,18 +7,22 @@ number of slots in use.
 
 The mark 0x4000 has Kubernetes' meaning, but is removed before the packet leaves: it separates these
 connections from those of other programs.
+
+The text must load with every nft since 1.0.2. That version rejects `numgen` and `jhash` inside a
+key, so the slot passes through the priority of a connection's first packet, which is then reset.
 """
 
 from __future__ import annotations
 
+from enum import StrEnum
 from ipaddress import IPv4Network, collapse_addresses
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+from decube.parts.orchestrator.service_proxy.frontends import Frontend
 
-    from decube.parts.orchestrator.service_proxy.frontends import Frontend
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
 
     Slot = tuple[str, int, str]
     """An address, the number of one of its slots, and the endpoint in it."""
@@ -30,19 +34,16 @@ _KEY: Final = "ip daddr . ip protocol . th dport"
 """For `meta l4proto` in the key of an interval set, nft 1.0.6 emits what Linux 7 rejects."""
 _OTHERS: Final = 65536
 """The first slot for connections from elsewhere, where these have their own endpoints."""
-_EMPTY_TABLE: Final = f"""{REMOVAL}table {TABLE} {{
-  map services {{ type ipv4_addr . inet_proto . inet_service : verdict; }}
-  map services_for_others {{ type ipv4_addr . inet_proto . inet_service : verdict; }}
-  map endpoints {{ typeof {_KEY} . numgen random mod 2 : ip daddr . th dport; }}
-  set restricted {{ type ipv4_addr . inet_proto . inet_service; }}
-  set sources {{ type ipv4_addr . inet_proto . inet_service . ipv4_addr; flags interval; }}
+_ADDRESS_TYPE: Final = "ipv4_addr . inet_proto . inet_service"
+_CORE: Final = f"""{REMOVAL}table {TABLE} {{
+  map services {{ type {_ADDRESS_TYPE} : verdict; }}
+  map services_for_others {{ type {_ADDRESS_TYPE} : verdict; }}
+  map endpoints {{ type {_ADDRESS_TYPE} . classid : ipv4_addr . inet_service; }}
   set pod_ranges {{ type ipv4_addr; flags interval; }}
   set local_endpoints {{ type ipv4_addr . ipv4_addr; }}
-  chain refuse {{ reject; }}
+  chain refuse {{ drop; }}
   chain arriving {{
     type nat hook prerouting priority dstnat;
-    {_KEY} @restricted {_KEY} . ip saddr != @sources drop
-    ip saddr != @pod_ranges fib saddr type != local {_KEY} vmap @services_for_others
     {_KEY} vmap @services
   }}
   chain own {{
@@ -52,7 +53,7 @@ _EMPTY_TABLE: Final = f"""{REMOVAL}table {TABLE} {{
   chain leaving {{
     type nat hook postrouting priority srcnat;
     meta mark & 0x4000 == 0 return
-    meta mark set meta mark ^ 0x4000
+    meta mark set meta mark ^ 0x4000 meta priority set none
     ip saddr . ip daddr @local_endpoints masquerade fully-random
     ip saddr @pod_ranges return
     ip daddr . ip daddr @local_endpoints return
@@ -63,6 +64,15 @@ _EMPTY_TABLE: Final = f"""{REMOVAL}table {TABLE} {{
 _USUAL_SLOTS: Final = 64
 
 
+class Feature(StrEnum):
+    """What only some Services need, and a kernel or nft can lack. The table works without each."""
+
+    AFFINITY = "session affinity"
+    LOCAL_TRAFFIC = "externalTrafficPolicy Local"
+    SOURCE_RANGES = "loadBalancerSourceRanges"
+    REJECTION = "rejecting connections without endpoints"
+
+
 def _chain(name: str) -> str:
     """Return the chain that chooses one of a number of slots."""
     *others, kind, slots = name.split("_")
@@ -70,20 +80,63 @@ def _chain(name: str) -> str:
     offset = f" offset {_OTHERS}" if others else ""
     return (
         f"add chain {TABLE} {name}\n"
-        f"add rule {TABLE} {name} meta mark set meta mark | 0x4000\n"
-        f"add rule {TABLE} {name} dnat ip to {_KEY} . {choice} mod {slots}{offset} map @endpoints\n"
+        f"add rule {TABLE} {name} meta mark set meta mark | 0x4000"
+        f" meta priority set {choice} mod {slots}{offset}"
+        f" dnat ip to {_KEY} . meta priority map @endpoints\n"
     )
 
 
-_USUAL: Final = tuple(
-    f"{others}{kind}"
-    for others in ("", "others_")
-    for kind in (*(f"any_{slots}" for slots in range(1, _USUAL_SLOTS + 1)), "same_64", "same_1024")
+_RANDOM: Final = tuple(
+    f"{others}any_{slots}" for others in ("", "others_") for slots in range(1, _USUAL_SLOTS + 1)
 )
-FIRST_CHAINS: Final = frozenset({"refuse", "drop", *_USUAL})
+_STICKY: Final = ("same_64", "same_1024", "others_same_64", "others_same_1024")
+# Each inserted rule comes before the earlier ones.
+_FEATURES: Final = {
+    Feature.AFFINITY: "".join(map(_chain, _STICKY)),
+    Feature.LOCAL_TRAFFIC: (
+        f"insert rule {TABLE} arriving ip saddr != @pod_ranges fib saddr type != local"
+        f" {_KEY} vmap @services_for_others\n"
+    ),
+    Feature.SOURCE_RANGES: (
+        f"add set {TABLE} restricted {{ type {_ADDRESS_TYPE}; }}\n"
+        f"add set {TABLE} sources {{ type {_ADDRESS_TYPE} . ipv4_addr; flags interval; }}\n"
+        f"insert rule {TABLE} arriving {_KEY} @restricted {_KEY} . ip saddr != @sources drop\n"
+    ),
+    Feature.REJECTION: f"insert rule {TABLE} refuse reject\n",
+}
+
+
+def empty_table(missing: Collection[Feature] = ()) -> str:
+    """Return the commands that replace the table by one without Services."""
+    features = (text for feature, text in _FEATURES.items() if feature not in missing)
+    return "".join((_CORE, *map(_chain, _RANDOM), *features))
+
+
+FIRST_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM, *_STICKY})
 """Verdicts that need no new chain."""
-FIRST_TABLE: Final = _EMPTY_TABLE + "".join(map(_chain, _USUAL))
-"""A table without Services. nft 1.0.6 can only add chains to it in the same transaction."""
+FIRST_TABLE: Final = empty_table()
+
+
+def features_of(frontend: Frontend) -> set[Feature]:
+    """Return the features that an address needs."""
+    needs = {
+        Feature.AFFINITY: frontend.is_sticky,
+        Feature.LOCAL_TRAFFIC: frontend.endpoints_for_others is not None,
+        Feature.SOURCE_RANGES: frontend.sources,
+        Feature.REJECTION: not frontend.endpoints and not frontend.is_elsewhere,
+    }
+    return {feature for feature, is_needed in needs.items() if is_needed}
+
+
+def without(frontend: Frontend, missing: Collection[Feature]) -> Frontend:
+    """Return where an address leads without some features. It never admits more clients."""
+    if frontend.sources and Feature.SOURCE_RANGES in missing:
+        return Frontend((), is_elsewhere=True)
+    if Feature.AFFINITY in missing:
+        frontend = frontend._replace(is_sticky=False)
+    if Feature.LOCAL_TRAFFIC in missing:
+        frontend = frontend._replace(endpoints_for_others=None)
+    return frontend
 
 
 class Changes:

@@ -10,9 +10,7 @@ from __future__ import annotations
 import asyncio
 from ipaddress import IPv4Address, IPv4Network
 from itertools import count
-from typing import TYPE_CHECKING, Final
-
-import structlog
+from typing import TYPE_CHECKING
 
 from decube.kit.errors import system_reason
 from decube.parts.orchestrator.service_proxy.programs import add_local_route
@@ -25,7 +23,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.service_proxy.wanted import Wanted
 
 _TCP, _UDP = "6", "17"
-_log: Final = structlog.get_logger("decube.service_proxy")
 
 
 def chosen(frontend: Frontend, client: str, number: int, pod_ranges: Iterable[str]) -> str:
@@ -52,6 +49,7 @@ class UserspaceRules:
         self._relays = Relays()
         self._routes: set[str] = set()
         self._numbers = count()
+        self._failures: dict[str, str] = {}
 
     async def apply(self, wanted: Wanted) -> None:
         """Listen at all addresses that lead somewhere. Raises `Unavailable`."""
@@ -63,6 +61,7 @@ class UserspaceRules:
         for address, server in self._open.items():
             if isinstance(server, Datagrams):
                 server.keep(wanted.frontends[address].endpoints)
+        self._failures.clear()
         for address in served - self._open.keys():
             host, protocol, port = address.split(" . ")
             if host not in self._routes and host not in wanted.node.addresses:
@@ -71,8 +70,14 @@ class UserspaceRules:
             try:
                 await self._listen(wanted, address, protocol, (host, int(port)))
             except OSError as error:
-                reason = system_reason(error)
-                _log.warning("a service is not served", address=f"{host}:{port}", error=reason)
+                self._failures[address] = f"cannot listen at {host}:{port}: {system_reason(error)}"
+
+    async def verify(self, wanted: Wanted) -> None:
+        """Do nothing: no other program can change the sockets."""
+
+    def failures(self, wanted: Wanted) -> dict[str, str]:  # noqa: ARG002 - as in `KernelRules`
+        """Return the addresses that do not work as wanted, with the reasons."""
+        return self._failures
 
     async def _listen(
         self, wanted: Wanted, address: str, protocol: str, place: tuple[str, int]

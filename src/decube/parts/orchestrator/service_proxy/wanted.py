@@ -6,7 +6,12 @@ from collections import Counter, defaultdict
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.service_proxy.frontends import LOCAL_SERVICES, Node, frontends_of
+from decube.parts.orchestrator.service_proxy.frontends import (
+    LOCAL_SERVICES,
+    Node,
+    frontends_of,
+    validate_frontends,
+)
 from decube.parts.orchestrator.services import SlicesOfServices
 
 if TYPE_CHECKING:
@@ -29,6 +34,8 @@ class Wanted:
         """The addresses of this node's endpoints, and how many Services have each."""
         self.health_ports: dict[Key, int] = {}
         """The `healthCheckNodePort` of the Services that have one."""
+        self.invalid: dict[Key, str] = {}
+        """The Services that are left out because of their content, with the reasons."""
         self._local: dict[Key, set[str]] = {}
         self._services: dict[Key, Object] = {}
         self._slices = SlicesOfServices()
@@ -47,14 +54,14 @@ class Wanted:
             else:
                 self._services[key] = service
             self.health_ports.pop(key, None)
-            if service is not None and (port := service["spec"].get("healthCheckNodePort")):
+            if service is not None and (port := service.get("spec", {}).get("healthCheckNodePort")):
                 self.health_ports[key] = port
             self._outdated[key] = None
 
     def see_slices(self, changes: Iterable[Change]) -> None:
         """Take over changes of EndpointSlices."""
         for key, part in changes:
-            is_known = part is not None and part["addressType"] == "IPv4"
+            is_known = part is not None and part.get("addressType") == "IPv4"
             for service in self._slices.replace(key, part if is_known else None):
                 self._outdated[service] = None
 
@@ -92,6 +99,10 @@ class Wanted:
             }
         )
 
+    def owner_of(self, address: str) -> Key:
+        """Return the Service that has an address of `frontends`."""
+        return self._owners[address]
+
     @property
     def is_outdated(self) -> bool:
         """Whether `update` has something to do."""
@@ -118,8 +129,22 @@ class Wanted:
     def _age(self, key: Key) -> tuple[str, Key]:
         return self._services[key]["metadata"].get("creationTimestamp", ""), key
 
+    def _frontends_of(self, key: Key) -> tuple[dict[str, Frontend], set[str]]:
+        """Return what `frontends_of` does, and nothing for a Service that cannot become rules."""
+        self.invalid.pop(key, None)
+        try:
+            wanted, local = frontends_of(self._services.get(key), self._slices.of(key), self.node)
+            validate_frontends(wanted)
+        except ValueError as error:
+            self.invalid[key] = str(error)
+        except (LookupError, TypeError, AttributeError) as error:
+            self.invalid[key] = f"the Service or an EndpointSlice is malformed: {error!r}"
+        else:
+            return wanted, local
+        return {}, set()
+
     def _plan(self, key: Key, changed: dict[str, None]) -> None:
-        wanted, local = frontends_of(self._services.get(key), self._slices.of(key), self.node)
+        wanted, local = self._frontends_of(key)
         if local or key in self._local:
             self._set_local(key, local)
         for address in self._addresses.pop(key, ()):

@@ -8,6 +8,7 @@ from decube.client.rest import Destination
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.name_servers import NameServer, read_name_servers
 from decube.parts.orchestrator.dns.running import ClusterDns
+from decube.parts.orchestrator.node_problems import NodeProblems
 from decube.parts.orchestrator.services import ServiceObjects
 
 
@@ -17,5 +18,7 @@ async def test_it_never_asks_itself() -> None:
     objects = ServiceObjects(api)
     for own, text in (("10.96.0.10", "10.96.0.10"), ("fd00::a", "FD00:0::A")):
         upstreams = read_name_servers(f"nameserver {text}\nnameserver 192.0.2.1")
-        server = ClusterDns(objects, own, 53, lambda found=upstreams: found, ManualClock())
+        server = ClusterDns(
+            objects, own, 53, lambda found=upstreams: found, ManualClock(), problems=NodeProblems()
+        )
         assert server._others() == [NameServer("192.0.2.1")]

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
+
+from decube.parts.orchestrator.policies.allowed import allowed_by
 from decube.parts.orchestrator.service_proxy.frontends import Frontend
-from decube.parts.orchestrator.service_proxy.table import FIRST_CHAINS, TABLE, Changes
+from decube.parts.orchestrator.service_proxy.table import FIRST_CHAINS, FIRST_TABLE, TABLE, Changes
 
 WEB = "10.96.0.10 . 6 . 80"
 A, B, C = (f"10.244.1.{number} . 8080" for number in (1, 2, 3))
@@ -69,3 +72,11 @@ def test_allowed_networks_do_not_overlap() -> None:
         "add restricted { W }",
         "add sources { W . 10.0.0.0/8 }",
     )
+
+
+def test_rules_avoid_what_some_versions_of_nft_reject() -> None:
+    """1.0.2: a number generator in a key, and a range of one port. 1.0.6: `meta l4proto` keys."""
+    ports = [{"port": 80}, {"port": 81, "endPort": 81}, {"port": "http"}]
+    policy = {"metadata": {"namespace": "a"}, "spec": {"ingress": [{"ports": ports}]}}
+    text = " ".join([FIRST_TABLE, *(rule.expression for rule in allowed_by(policy, "Ingress"))])
+    assert not re.search(r"typeof|l4proto|\. (numgen|jhash)|\b(\d+)-\2\b", text)

@@ -7,25 +7,41 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import system_reason
+from decube.parts.orchestrator.node_problems import NETWORK_DEGRADED, Problem
 from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS
 from decube.parts.orchestrator.service_proxy.relays import Relays
 
 if TYPE_CHECKING:
     from decube.client.places import Places
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.node_problems import NodeProblems
 
-_PORT: Final = 443
+API_PORT: Final = 443
+_RETRY_S: Final = 2.0
+_NOT_LISTENING: Final = Problem(NETWORK_DEGRADED, "APIAddressUnavailable")
 
 
-async def lead_to_server(servers: Places) -> None:
-    """Serve the address until cancelled. Raises `OSError`."""
+async def lead_to_server(servers: Places, problems: NodeProblems, clock: Clock) -> None:
+    """Serve the address until cancelled, as soon as no other program has its port."""
     relays = Relays()
 
     def choose(_: str) -> str:
         host, port = servers.all()[0]
         return f"{host} . {port}"
 
+    while True:
+        try:
+            listening = await relays.listen(choose, API_ADDRESS, API_PORT)
+        except OSError as error:
+            text = f"pods cannot reach the API at {API_ADDRESS}:{API_PORT}: {system_reason(error)}"
+            problems.report(_NOT_LISTENING, text)
+            await clock.sleep(_RETRY_S)
+        else:
+            break
+    problems.clear(_NOT_LISTENING)
     try:
-        async with await relays.listen(choose, API_ADDRESS, _PORT) as listening:
+        async with listening:
             await listening.serve_forever()
     finally:
         relays.close()

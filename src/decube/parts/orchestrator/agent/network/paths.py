@@ -64,13 +64,23 @@ class Paths:
             for pods, path in changed.items()
             if not path.is_far
         ]
-        if lines:
-            await run_program("ip", "-force", "-batch", "-", text=_text(lines))
         far = {pods: path.address for pods, path in changed.items() if path.is_far}
-        if far:
-            await self._open_tunnel()
-            await _lead_through_tunnel(far)
+        try:
+            if lines:
+                await run_program("ip", "-force", "-batch", "-", text=_text(lines))
+        finally:
+            if far:
+                await self._open_tunnel()
+                await _lead_through_tunnel(far)
         self._present = wanted
+
+    async def verify(self) -> None:
+        """Let the next `lead` restore routes that are gone. Raises `Unavailable`.
+
+        The kernel removes them when their interface goes down.
+        """
+        if self._present and self._present.keys() - await _own_routes():
+            self._present, self._is_first, self._has_tunnel = {}, True, False
 
     async def _open_tunnel(self) -> None:
         """Make this node's end of the tunnel, which can be left of a former address."""

@@ -22,10 +22,10 @@ from decube.parts.orchestrator.agent.network.policy_plan import (
     plan_chains,
     read_policy,
 )
-from decube.parts.orchestrator.agent.network.policy_rules import TABLE, PolicyRules
+from decube.parts.orchestrator.agent.network.policy_rules import PolicyRules
 from decube.parts.orchestrator.agent.runtime.wanted import UID
+from decube.parts.orchestrator.node_problems import POLICY_DEGRADED, Problem
 from decube.parts.orchestrator.policies.types import Changes
-from decube.parts.orchestrator.service_proxy.programs import has_table
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -36,23 +36,37 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policy_plan import Policy
     from decube.parts.orchestrator.agent.network.policy_rules import Wanted
+    from decube.parts.orchestrator.node_problems import NodeProblems
     from decube.parts.orchestrator.resources.kinds import Object
 
 _POLICIES: Final = Resource("networking.k8s.io/v1", "networkpolicies")
 _SILENCE_S_MAX: Final = 45.0
-_CHECK_S: Final = 30.0
+_CHECK_S: Final = 10.0
 _OK: Final = 200
 _COMPLETE_S_MAX: Final = 20.0
-_RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
+_RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
+_NOT_LOADED: Final = Problem(POLICY_DEGRADED, "PolicyRulesFailed")
+_LEFT_OUT: Final = Problem(POLICY_DEGRADED, "PolicyRuleLeftOut")
+_NO_ADDRESSES: Final = Problem(POLICY_DEGRADED, "PolicyAddressesUnavailable")
+_FAILURES_UNTIL_REPORTED: Final = 4
+"""The restart of a server is not a problem of this node."""
 _log = structlog.get_logger("decube.agent")
 
 
 class Policies:
     """The policies of a node. Its rules stay when it stops."""
 
-    def __init__(
-        self, api: Kubernetes, access: Access, runtime: ContainerRuntime, name: str, clock: Clock
+    def __init__(  # noqa: PLR0913 - what the agent decides
+        self,
+        api: Kubernetes,
+        access: Access,
+        runtime: ContainerRuntime,
+        name: str,
+        clock: Clock,
+        *,
+        problems: NodeProblems,
     ) -> None:
+        self._problems = problems
         self._access = access
         self._runtime = runtime
         self._clock = clock
@@ -86,8 +100,15 @@ class Policies:
             return  # it has the network of the machine
         if can_wait:
             await self._wait_until_complete()
-        if self._is_complete.is_set():
+        if not self._is_complete.is_set():
+            return
+        try:
             await self._apply()
+        except Unavailable:
+            # Rules that do not load only stop the pods that need them.
+            pods = [self._pods[uid]] if uid in self._pods else []
+            if any(plan_chains(pods, self._policies.values()).values()):
+                raise
 
     async def _wait_until_complete(self) -> None:
         try:
@@ -137,15 +158,20 @@ class Policies:
             self._has_come("policies")
 
     async def _follow_addresses(self) -> None:
-        delays = Backoff(_RETRIES, clock=self._clock)
+        delays, failures = Backoff(_RETRIES, clock=self._clock), 0
         while True:
             try:
                 async for changes in self._changes():
                     self._rules.note(changes)
                     self._has_come("addresses")
+                    self._problems.clear(_NO_ADDRESSES)
                     delays.reset()
+                    failures = 0
             except DecubeError as error:
-                _log.debug("addresses for policies are not followed", error=error.message)
+                failures += 1
+                if failures >= _FAILURES_UNTIL_REPORTED and self._policies:
+                    text = f"the addresses of pods for policies are outdated: {error.message}"
+                    self._problems.report(_NO_ADDRESSES, text)
             await delays.pause()
 
     async def _changes(self) -> AsyncIterator[Changes]:
@@ -184,11 +210,28 @@ class Policies:
             try:
                 await self._apply()
             except Unavailable as error:
-                _log.warning("network policies could not be updated", error=error.message)
+                text = f"network policies cannot be updated: {error.message}"
+                self._problems.report(_NOT_LOADED, text)
                 self._has_news.set()
                 await delays.pause()
             else:
                 delays.reset()
+                self._problems.clear(_NOT_LOADED)
+                self._problems.report_each(_LEFT_OUT, self._failures())
+
+    def _failures(self) -> dict[str, str]:
+        """Return the policies that do not work completely, with the reasons."""
+        found, rejected = {}, self._rules.rejected
+        for (namespace, name), policy in self._policies.items():
+            rules = (
+                (rule for rules in policy.allowed.values() for rule in rules) if rejected else ()
+            )
+            reasons = (rejected[rule.expression] for rule in rules if rule.expression in rejected)
+            if reason := policy.error or next(reasons, ""):
+                found[f"NetworkPolicy {namespace}/{name}"] = f"a rule allows nothing: {reason}"
+        if self._rules.ipv6_error and self._policies:
+            found["link-local IPv6"] = f"it is not blocked: {self._rules.ipv6_error}"
+        return found
 
     async def _apply(self) -> None:
         async with self._applying:
@@ -197,12 +240,13 @@ class Policies:
             await self._rules.apply(self._wanted)
 
     async def _check(self) -> None:
-        """Write the table again soon after another program has removed it."""
+        """Load the rules again after another program has removed them, or when more would load."""
+        await self._is_complete.wait()
         while True:
             await self._clock.sleep(_CHECK_S)
-            try:
-                if self._rules.is_known and not await has_table(TABLE):
-                    self._rules.is_known = False
-                    self._has_news.set()
-            except Unavailable:
-                continue  # The next change reports it.
+            async with self._applying:
+                try:
+                    await self._rules.verify()
+                except Unavailable:
+                    self._rules.is_known = False  # The next commit reports it.
+            self._has_news.set()

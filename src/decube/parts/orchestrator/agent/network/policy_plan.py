@@ -32,18 +32,24 @@ class Policy(NamedTuple):
     namespace: str
     selector: Selector
     allowed: dict[str, tuple[Allowed, ...]]
+    error: str = ""
+    """Why its rules cannot be read. It then allows nothing."""
 
 
 def read_policy(item: Object) -> Policy | None:
     """Return what a policy says, None if its selector is not valid."""
-    spec = item["spec"]
+    spec = item.get("spec", {})
     try:
         selector = read_selector(spec.get("podSelector") or {})
     except Invalid:
         return None
     types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
-    allowed = {one: tuple(allowed_by(item, one)) for one in types if one in _MAPS}
-    return Policy(item["metadata"]["namespace"], selector, allowed)
+    namespace, directions = item["metadata"]["namespace"], _MAPS.keys() & types
+    try:
+        allowed = {direction: tuple(allowed_by(item, direction)) for direction in directions}
+    except (LookupError, TypeError, AttributeError, ValueError) as error:
+        return Policy(namespace, selector, dict.fromkeys(directions, ()), f"malformed: {error!r}")
+    return Policy(namespace, selector, allowed)
 
 
 def plan_chains(pods: Iterable[LocalPod], policies: Collection[Policy]) -> Wanted:

@@ -5,30 +5,39 @@ named for its content, so pods with the same policies share one, and a chain nev
 addresses of other pods are in sets: a changed pod is one element.
 
 Connections that exist continue. Those of the machine itself do not pass here.
+
+Every rule of a policy only accepts. So one that nft rejects is left out: its connections are
+dropped, and all other rules work.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from hashlib import sha256
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.network.setup import BRIDGE
-from decube.parts.orchestrator.service_proxy.programs import commit
+from decube.parts.orchestrator.service_proxy.diagnosis import find_rejected
+from decube.parts.orchestrator.service_proxy.programs import commit, has_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from decube.parts.orchestrator.policies.allowed import Allowed
     from decube.parts.orchestrator.policies.types import Changes, Group
 
 TABLE: Final = "ip decube_policies"
 _TABLE_6: Final = "ip6 decube_policies"
-REMOVAL: Final = "".join(f"table {one}\ndelete table {one}\n" for one in (TABLE, _TABLE_6))
-"""It also works without the tables."""
+_REMOVAL: Final = f"table {TABLE}\ndelete table {TABLE}\n"
+_REMOVAL_6: Final = f"table {_TABLE_6}\ndelete table {_TABLE_6}\n"
+"""Both also work without the table."""
+_IPV6: Final = Path("/proc/sys/net/ipv6")
 _COMMON: Final = """\
     ct state established,related accept
     ip saddr . ip daddr @themselves accept"""
-_EMPTY_TABLE: Final = f"""{REMOVAL}table {TABLE} {{
+_EMPTY_TABLE: Final = f"""{_REMOVAL}table {TABLE} {{
   map leaving {{ type ipv4_addr : verdict; }}
   map arriving {{ type ipv4_addr : verdict; }}
   set themselves {{ type ipv4_addr . ipv4_addr; }}
@@ -43,7 +52,8 @@ _EMPTY_TABLE: Final = f"""{REMOVAL}table {TABLE} {{
     ip daddr vmap @arriving
   }}
 }}
-table {_TABLE_6} {{
+"""
+_NO_IPV6: Final = f"""{_REMOVAL_6}table {_TABLE_6} {{
   chain between_pods {{
     type filter hook forward priority filter;
     iifname {BRIDGE} oifname {BRIDGE} drop
@@ -87,6 +97,10 @@ class PolicyRules:
         self._sets: dict[str, Group] = {}
         self._chains: dict[str, Chain] = {}
         self._elements: dict[str, dict[str, str]] = {}
+        self.rejected: dict[str, str] = {}
+        """The expressions that are left out, with the reasons."""
+        self.ipv6_error = ""
+        """Why pods can bypass their policies with link-local IPv6 addresses."""
 
     def note(self, changes: Changes) -> None:
         """Take over changed groups."""
@@ -110,36 +124,80 @@ class PolicyRules:
         """Commit all changes in one transaction. Raises `Unavailable`."""
         if self.is_known and wanted is self._applied and not self._flipped:
             return
+        try:
+            await self._commit(wanted)
+        except Unavailable:
+            await self._diagnose(wanted)
+            await self._commit(wanted)
+        self._applied = wanted
+
+    async def verify(self) -> None:
+        """Reset `is_known` if the rules are gone, or more would load. Raises `Unavailable`."""
+        if not await has_rules(TABLE, "to_pods"):
+            self.is_known = False
+        elif self.rejected and self._applied is not None:
+            await self._diagnose(self._applied)
+        if self.ipv6_error and self._chains:
+            await self._block_ipv6()
+
+    async def _commit(self, wanted: Wanted) -> None:
         start = ""
         if not self.is_known:
+            await self._block_ipv6()
             start = _EMPTY_TABLE
             self._sets, self._chains, self._elements = {}, {}, {}
-        text = start + "".join(self._changes(wanted))
-        if text:
+        if text := start + "".join(self._changes(wanted)):
             self.is_known = False
             await commit([text])
             self.is_known = True
-        self._applied = wanted
+
+    async def _block_ipv6(self) -> None:
+        """Load its table alone, because a kernel can lack the whole family."""
+        try:
+            await commit([_NO_IPV6])
+        except Unavailable as error:
+            self.ipv6_error = error.message if _IPV6.exists() else ""
+        else:
+            self.ipv6_error = ""
+
+    async def _diagnose(self, wanted: Wanted) -> None:
+        """Find the rejected expressions. Raises `Unavailable` if even the empty table is."""
+        await commit([_EMPTY_TABLE], is_dry_run=True)
+        chains = [chain for of_pods in wanted.values() for chain in of_pods.values()]
+        groups = {group for chain in chains for group in chain.groups}
+
+        def transaction_of(expressions: Sequence[str]) -> str:
+            rules = "".join(_rules("trial", expressions))
+            sets = (_new_set(group) for group in groups if group.id in rules)
+            return "".join((_EMPTY_TABLE, *sets, rules))
+
+        expressions = sorted({text for chain in chains for text in chain.expressions})
+        rejected = await find_rejected(expressions, transaction_of)
+        if rejected.keys() != self.rejected.keys():
+            self.is_known = False
+        self.rejected = rejected
+
+    def _accepted(self, chain: Chain) -> list[str]:
+        return [text for text in chain.expressions if text not in self.rejected]
 
     def _changes(self, wanted: Wanted) -> Iterator[str]:
         chains = {chain.name: chain for one in wanted.values() for chain in one.values()}
         sets = {group.id: group for chain in chains.values() for group in chain.groups}
+        if self.rejected:  # The set of a rejected expression can be the cause.
+            used = " ".join(text for chain in chains.values() for text in self._accepted(chain))
+            sets = {name: group for name, group in sets.items() if name in used}
         flipped, self._flipped = self._flipped, {}
         for name, group in sets.items():
             present = self._groups.get(name, set())
             if name not in self._sets:
-                kind = "ipv4_addr . inet_proto . inet_service" if group.port else "ipv4_addr"
-                yield f"add set {TABLE} {name} {{ type {kind}; }}\n"
+                yield _new_set(group)
                 yield from _elements("add", name, present)
             elif changed := flipped.get(name):
                 yield from _elements("delete", name, changed - present)
                 yield from _elements("add", name, changed & present)
         for name, chain in chains.items():
             if name not in self._chains:
-                yield f"add chain {TABLE} {name}\n"
-                for expression in chain.expressions:
-                    yield f"add rule {TABLE} {name} {expression} accept\n"
-                yield f"add rule {TABLE} {name} drop\n"
+                yield from _rules(name, self._accepted(chain))
         yield from self._place(wanted)
         for name in self._chains.keys() - chains.keys():
             yield f"flush chain {TABLE} {name}\ndelete chain {TABLE} {name}\n"
@@ -160,6 +218,26 @@ class PolicyRules:
             yield from _elements("delete", name, _without_verdicts(old, elements))
             yield from _elements("add", name, set(elements.values()) - set(old.values()))
         self._elements = new
+
+
+async def remove_tables() -> None:
+    """Remove the rules of policies from this machine. Raises `Unavailable`."""
+    await commit([_REMOVAL])
+    with suppress(Unavailable):  # A kernel without this family has no such table.
+        await commit([_REMOVAL_6])
+
+
+def _new_set(group: Group) -> str:
+    kind = "ipv4_addr . inet_proto . inet_service" if group.port else "ipv4_addr"
+    return f"add set {TABLE} {group.id} {{ type {kind}; }}\n"
+
+
+def _rules(chain: str, expressions: Iterable[str]) -> Iterator[str]:
+    """Yield the commands for a chain that accepts only these connections."""
+    yield f"add chain {TABLE} {chain}\n"
+    for expression in expressions:
+        yield f"add rule {TABLE} {chain} {expression} accept\n"
+    yield f"add rule {TABLE} {chain} drop\n"
 
 
 def _without_verdicts(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:

@@ -20,7 +20,8 @@ async def remove_network(directory: Path) -> None:
     """Remove the configuration, rules, routes and devices of the agent. Raises `Unavailable`."""
     (directory / FILE).unlink(missing_ok=True)
     if has_nftables():
-        await commit([policy_rules.REMOVAL, WAY_OUT_REMOVAL])
+        await policy_rules.remove_tables()
+        await commit([WAY_OUT_REMOVAL])
     await run_program("ip", "route", "flush", "proto", OWN_ROUTES)
     for address in (API_ADDRESS, DNS_ADDRESS):
         await run_program("ip", "address", "flush", "dev", "lo", "to", f"{address}/32")

@@ -1,85 +1,189 @@
-"""Runs everything that connects pods: routes, Services, DNS, and the way to the API."""
+"""Runs everything that connects pods: routes, Services, DNS, and the way to the API.
+
+Each part fails alone, and its failure becomes a condition of the node.
+"""
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
-
-import structlog
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import DecubeError
+from decube.kit.supervision import run_supervised
+from decube.parts.orchestrator.agent.network import setup
 from decube.parts.orchestrator.agent.network.api_address import lead_to_server
 from decube.parts.orchestrator.agent.network.paths import Paths
 from decube.parts.orchestrator.agent.network.routes import Routes
-from decube.parts.orchestrator.agent.network.setup import add_local_addresses, set_up
+from decube.parts.orchestrator.node_problems import (
+    DNS_DEGRADED,
+    NETWORK_DEGRADED,
+    NETWORK_UNAVAILABLE,
+    POLICY_DEGRADED,
+    PROXY_DEGRADED,
+    Problem,
+)
 from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS, DNS_ADDRESS
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+
     from decube.client.kubernetes.objects import Kubernetes
     from decube.client.kubernetes.sharing import SharedFollower
     from decube.client.places import Places
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policies import Policies
     from decube.parts.orchestrator.agent.options import Options
+    from decube.parts.orchestrator.node_problems import NodeProblems
     from decube.parts.orchestrator.services import ServiceObjects
 
+    Work = Callable[[], Awaitable[None]]
+
+DNS_PORT: Final = 53
 _NODES: Final = Resource("v1", "nodes")
 _LOOK_S: Final = 0.2
 _RETRY_S: Final = 5.0
-_DNS_PORT: Final = 53
-_log = structlog.get_logger("decube.agent")
+_CHECK_S: Final = 10.0
+_RANGE_S_MAX: Final = 30.0
+_RECOVERED_S: Final = 5.0
+"""A task that was restarted works again when it has run for this time."""
+_NO_ADDRESSES: Final = Problem(NETWORK_DEGRADED, "LocalAddressesFailed")
+_NO_BRIDGE: Final = Problem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
+_NO_FILTER: Final = Problem(NETWORK_DEGRADED, "BridgeFilterFailed")
+_NO_MASQUERADE: Final = Problem(NETWORK_DEGRADED, "MasqueradeFailed")
+_CONSEQUENCES: Final = {
+    _NO_ADDRESSES: "pods cannot reach DNS and the API",
+    _NO_BRIDGE: "the network of pods cannot be set up",
+    _NO_FILTER: "Services and network policies do not work between pods of this node",
+    _NO_MASQUERADE: "pods cannot reach addresses outside of the cluster",
+}
 
 
-async def run_network(  # noqa: PLR0913 - what it consists of
-    api: Kubernetes,
-    servers: Places,
-    nodes: SharedFollower,
-    objects: ServiceObjects,
-    *,
-    policies: Policies | None,
-    options: Options,
-    clock: Clock,
-) -> None:
-    """Set the network up, and keep it until cancelled. Raises `Unauthenticated`.
+class _Task(NamedTuple):
+    name: str
+    run: Work
 
-    `nodes` has the own node. Without `policies`, the network is that of another program, which also
-    has to keep these.
-    """
-    from decube.parts.orchestrator.dns.name_servers import ResolverFile  # noqa: PLC0415
-    from decube.parts.orchestrator.dns.running import ClusterDns  # noqa: PLC0415
-    from decube.parts.orchestrator.service_proxy.running import ServiceProxy  # noqa: PLC0415
 
-    paths = None
-    while True:
+class Network:
+    """The network of one node."""
+
+    def __init__(
+        self, api: Kubernetes, options: Options, problems: NodeProblems, clock: Clock
+    ) -> None:
+        self._api = api
+        self._options = options
+        self._problems = problems
+        self._clock = clock
+        self._has_masquerade = False
+
+    async def run(
+        self,
+        servers: Places,
+        nodes: SharedFollower,
+        objects: ServiceObjects,
+        policies: Policies | None,
+    ) -> None:
+        """Set the network up, and keep it until cancelled.
+
+        `nodes` has the own node. Without `policies`, the network is that of another program, which
+        also has to keep these.
+        """
+        from decube.parts.orchestrator.service_proxy.running import ServiceProxy  # noqa: PLC0415
+
+        name, problems, clock = self._options.name, self._problems, self._clock
+        pod_range = "" if policies is None else await self._wait_for_pod_range()
+        await self._ensure_machine(pod_range)
+        work: dict[Problem, Work] = {
+            Problem(NETWORK_DEGRADED, "NetworkSetupCrashed"): partial(self._keep, pod_range),
+            Problem(NETWORK_DEGRADED, "APIRelayCrashed"): partial(
+                lead_to_server, servers, problems, clock
+            ),
+            Problem(DNS_DEGRADED, "DNSCrashed"): partial(self._serve_dns, objects),
+            Problem(PROXY_DEGRADED, "ServiceProxyCrashed"): (
+                lambda: ServiceProxy(nodes, objects, name, problems, clock).run()
+            ),
+        }
+        if policies is not None:
+            paths = Paths(self._options.address, pod_range)
+            routes = Routes(self._api, name, paths, problems, clock)
+            work[Problem(NETWORK_DEGRADED, "RoutesCrashed")] = routes.run
+            work[Problem(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
+        async with asyncio.TaskGroup() as tasks:
+            for crash, run in work.items():
+                part = crash.reason.removesuffix("Crashed").lower()
+                task = _Task(f"agent-{part}", partial(self._report_crash, crash, run))
+                tasks.create_task(run_supervised(task, clock), name=task.name)
+
+    async def _serve_dns(self, objects: ServiceObjects) -> None:
+        from decube.parts.orchestrator.dns.name_servers import ResolverFile  # noqa: PLC0415
+        from decube.parts.orchestrator.dns.running import ClusterDns  # noqa: PLC0415
+
+        upstreams = ResolverFile(Path("/etc/resolv.conf"), self._clock).servers
+        await ClusterDns(
+            objects, DNS_ADDRESS, DNS_PORT, upstreams, self._clock, problems=self._problems
+        ).run()
+
+    async def _report_crash(self, crash: Problem, run: Work) -> None:
+        """Run a task. An unexpected error is a problem until the next run has lasted."""
+        loop = asyncio.get_running_loop()
+        recovery = loop.call_later(_RECOVERED_S, self._problems.clear, crash)
         try:
-            await add_local_addresses((API_ADDRESS, DNS_ADDRESS))
-            if policies is not None:
-                pod_range = await _pod_range(api, options.name, clock)
-                await set_up(pod_range, options.cni, options.data / "addresses")
-                paths = Paths(options.address, pod_range)
+            await run()
+        except Exception as error:
+            cause: BaseException = error
+            while isinstance(cause, ExceptionGroup):
+                cause = cause.exceptions[0]
+            self._problems.report(crash, f"a task of the agent failed and restarts: {cause!r}")
+            raise
+        finally:
+            recovery.cancel()
+
+    async def _wait_for_pod_range(self) -> str:
+        """Wait until the node has a range of addresses for its pods, and return it."""
+        late_s = self._clock.monotonic_s() + _RANGE_S_MAX
+        while True:
+            try:
+                node = await self._api.call("GET", _NODES.path(name=self._options.name))
+            except DecubeError:  # The registration reports it.
+                await self._clock.sleep(_RETRY_S)
+                continue
+            if found := node.get("spec", {}).get("podCIDR"):
+                return str(found)
+            if self._clock.monotonic_s() > late_s:
+                self._problems.report(_NO_BRIDGE, "the server assigns no podCIDR to this node")
+            await self._clock.sleep(_LOOK_S)
+
+    async def _keep(self, pod_range: str) -> None:
+        """Repeat what has failed, and restore what other programs have removed."""
+        while True:
+            await self._clock.sleep(_CHECK_S)
+            await self._ensure_machine(pod_range)
+
+    async def _ensure_machine(self, pod_range: str) -> None:
+        """Set up as much as possible. Without a range, pods have another program's network."""
+        with self._reporting(_NO_ADDRESSES):
+            await setup.ensure_local_addresses((API_ADDRESS, DNS_ADDRESS))
+        if not pod_range:
+            return
+        with self._reporting(_NO_FILTER):
+            await setup.ensure_bridge_filter()
+        with self._reporting(_NO_MASQUERADE):
+            await setup.ensure_masquerade(pod_range, is_known=self._has_masquerade)
+            self._has_masquerade = True
+        with self._reporting(_NO_BRIDGE):
+            await setup.ensure_bridge(pod_range)
+            options = self._options
+            setup.ensure_configuration(pod_range, options.cni, options.data / "addresses")
+
+    @contextmanager
+    def _reporting(self, problem: Problem) -> Iterator[None]:
+        """Report the error of a step as a problem, or clear that."""
+        try:
+            yield
         except DecubeError as error:
-            _log.warning("the network of pods is not ready", error=error.message)
-            await clock.sleep(_RETRY_S)
+            self._problems.report(problem, f"{_CONSEQUENCES[problem]}: {error.message}")
         else:
-            break
-    resolver = ResolverFile(Path("/etc/resolv.conf"), clock)
-    dns = ClusterDns(objects, DNS_ADDRESS, _DNS_PORT, resolver.servers, clock)
-    async with asyncio.TaskGroup() as tasks:
-        if policies is not None and paths is not None:
-            tasks.create_task(Routes(api, options.name, paths).run(), name="agent-routes")
-            tasks.create_task(policies.run(), name="agent-policies")
-        proxy = ServiceProxy(nodes, objects, options.name, clock)
-        tasks.create_task(proxy.run(), name="agent-service-proxy")
-        tasks.create_task(dns.run(), name="agent-dns")
-        tasks.create_task(lead_to_server(servers), name="agent-api-address")
-
-
-async def _pod_range(api: Kubernetes, name: str, clock: Clock) -> str:
-    """Wait until the node has a range of addresses for its pods, and return it."""
-    while True:
-        node = await api.call("GET", _NODES.path(name=name))
-        if found := node["spec"].get("podCIDR"):
-            return str(found)
-        await clock.sleep(_LOOK_S)
+            self._problems.clear(problem)

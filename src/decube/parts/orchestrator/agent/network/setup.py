@@ -1,5 +1,7 @@
 """Sets up the machine for the network of its pods. Everything can be repeated.
 
+Each `ensure_` function compares with the machine first, and changes only what differs.
+
 The container runtime calls the CNI plugins, with a configuration that is written here. One that
 somebody else has written stays, and then so does the rest of the machine's network.
 """
@@ -8,14 +10,16 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Unavailable, system_reason
 from decube.kit.programs import run_program
 from decube.parts.orchestrator.resources.number_ranges import NETWORK, POD_NETWORK
+from decube.parts.orchestrator.service_proxy.programs import commit, has_rules
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,18 +28,29 @@ BRIDGE: Final = "decube0"
 FILE: Final = "10-decube.conflist"
 WAY_OUT_REMOVAL: Final = "table ip decube_pods\ndelete table ip decube_pods\n"
 """It also works without the table."""
-_SWITCHES: Final = (
-    "/proc/sys/net/ipv4/ip_forward",
-    "/proc/sys/net/bridge/bridge-nf-call-iptables",
-    "/proc/sys/net/bridge/bridge-nf-call-ip6tables",
-)
+_ANY_PORT: Final = 9
+_FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
+_BRIDGE_FILTER: Final = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
+_BRIDGE_FILTER_6: Final = Path("/proc/sys/net/bridge/bridge-nf-call-ip6tables")
 _log = structlog.get_logger("decube.agent")
 
 
-async def add_local_addresses(addresses: Sequence[str]) -> None:
+async def ensure_local_addresses(addresses: Sequence[str]) -> None:
     """Give this machine addresses that all nodes have. Raises `Unavailable`."""
-    lines = "".join(f"address replace {address}/32 dev lo\n" for address in addresses)
-    await run_program("ip", "-batch", "-", text=lines)
+    if not all(map(is_local, addresses)):
+        lines = "".join(f"address replace {address}/32 dev lo\n" for address in addresses)
+        await run_program("ip", "-batch", "-", text=lines)
+
+
+def is_local(address: str) -> bool:
+    """Return whether this machine has an address. Sends nothing."""
+    # `bind` would also accept the address of another machine, with the sysctl `ip_nonlocal_bind`.
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect((address, _ANY_PORT))
+        except OSError:
+            return False
+        return bool(probe.getsockname()[0] == address)
 
 
 def is_free(directory: Path) -> bool:
@@ -46,54 +61,67 @@ def is_free(directory: Path) -> bool:
     return not others
 
 
-async def set_up(pod_range: str, directory: Path, addresses: Path) -> None:
-    """Prepare the network of pods. Raises `Unavailable`.
-
-    `addresses` is the directory in which the plugin keeps those that are in use.
-    """
+async def ensure_bridge(pod_range: str) -> None:
+    """Create the bridge of pods, and let the kernel forward their packets. Raises `Unavailable`."""
+    _turn_on(_FORWARDING)
     network = ipaddress.ip_network(pod_range)
-    gateway = f"{network.network_address + 1}/{network.prefixlen}"
-    # A bridge without a hardware address of its own changes it with each pod.
-    hardware = "02:" + ":".join(f"{byte:02x}" for byte in (*network.network_address.packed, 1))
-    try:
+    if not any(name == BRIDGE for _, name in socket.if_nameindex()):
+        # A bridge without a hardware address of its own changes it with each pod.
+        hardware = ":".join(f"{byte:02x}" for byte in (2, *network.network_address.packed, 1))
         await run_program("ip", "link", "add", BRIDGE, "address", hardware, "type", "bridge")
-    except Unavailable as error:
-        if "File exists" not in error.message:
-            raise
-    if not _sees_bridges():
-        await _load_filter()
+    routes = json.loads(await run_program("ip", "-json", "-4", "route", "show", "dev", BRIDGE))
+    if {pod_range, str(NETWORK)} <= {route["dst"] for route in routes}:
+        return
+    gateway = network.network_address + 1
     lines = (
         f"link set {BRIDGE} up\n"
-        f"address replace {gateway} dev {BRIDGE}\n"
+        f"address replace {gateway}/{network.prefixlen} dev {BRIDGE}\n"
+        f"route replace {pod_range} dev {BRIDGE} proto kernel src {gateway}\n"
         # Connections of the machine itself to Services need a way before nftables sees them.
         f"route replace {NETWORK} dev {BRIDGE}\n"
     )
     await run_program("ip", "-batch", "-", text=lines)
-    await run_program("nft", "-f", "-", text=_way_out(pod_range))
-    _write(directory, _configuration(pod_range, addresses))
 
 
-def _sees_bridges() -> bool:
-    """Return whether rules can see the packets between pods of this machine."""
-    return Path(_SWITCHES[-1]).exists()
-
-
-async def _load_filter() -> None:
-    """Load the kernel module for that."""
-    try:
+async def ensure_bridge_filter() -> None:
+    """Let rules see the packets between pods of this machine. Raises `Unavailable`."""
+    if not _BRIDGE_FILTER.exists():
         await run_program("modprobe", "br_netfilter")
-    except Unavailable as error:
-        text = "Services and network policies do not work between pods of this node"
-        _log.warning(text, error=error.message)
+    _turn_on(_BRIDGE_FILTER)
+    if _BRIDGE_FILTER_6.exists():
+        _turn_on(_BRIDGE_FILTER_6)
 
 
-def _write(directory: Path, configuration: dict[str, object]) -> None:
-    """Let the kernel forward packets, and tell the container runtime about the network."""
-    for switch in map(Path, _SWITCHES):
-        if switch.exists():
+async def ensure_masquerade(pod_range: str, *, is_known: bool) -> None:
+    """Let pods reach what is outside of the cluster. Raises `Unavailable`.
+
+    Unless the rule `is_known`, it is replaced: it can be that of a former range.
+    """
+    if not (is_known and await has_rules("decube_pods", "out")):
+        await commit([_way_out(pod_range)])
+
+
+def ensure_configuration(pod_range: str, directory: Path, addresses: Path) -> None:
+    """Write the CNI configuration for the container runtime. Raises `Unavailable`.
+
+    `addresses` is the directory in which the plugin keeps those that are in use.
+    """
+    file = directory / FILE
+    content = json.dumps(_configuration(pod_range, addresses), indent=2).encode() + b"\n"
+    try:
+        if not file.exists() or file.read_bytes() != content:
+            directory.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(content)
+    except OSError as error:
+        raise Unavailable(f"cannot write {file}: {system_reason(error)}") from error
+
+
+def _turn_on(switch: Path) -> None:
+    try:
+        if switch.read_text().strip() != "1":
             switch.write_text("1")
-    directory.mkdir(parents=True, exist_ok=True)
-    (directory / FILE).write_text(json.dumps(configuration, indent=2) + "\n")
+    except OSError as error:
+        raise Unavailable(f"cannot set {switch}: {system_reason(error)}") from error
 
 
 def _configurations(directory: Path) -> list[Path]:

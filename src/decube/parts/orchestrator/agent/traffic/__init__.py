@@ -1,0 +1,1 @@
+"""Sends real traffic between pods, for `decube agent check`."""

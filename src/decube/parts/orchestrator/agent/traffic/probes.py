@@ -1,0 +1,136 @@
+"""Two trial pods, and the connections that one of them makes.
+
+A trial pod is a network namespace that the CNI plugins have connected. It needs no image, and
+neither the container runtime nor an agent sees it. The sockets belong to this process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from contextlib import asynccontextmanager, closing, suppress
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import dns.exception
+import dns.message
+
+from decube.containers.simulated import namespaces
+from decube.kit.errors import Unavailable, system_reason
+from decube.parts.orchestrator.agent.network.api_address import API_PORT
+from decube.parts.orchestrator.agent.network.running import DNS_PORT
+from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS, DNS_ADDRESS, NETWORK
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable
+
+    from decube.containers.simulated.network import PodNetworks
+
+PORT: Final = 8080
+SERVICE_ADDRESS: Final = str(NETWORK.network_address)
+"""No real Service gets the first address of the network."""
+SERVICE_PORT: Final = 80
+API_NAME: Final = "kubernetes.default.svc.cluster.local"
+_RESPONSE_S_MAX: Final = 5.0
+_RESPONSE_BYTES_MAX: Final = 4096
+
+
+class Outcome(NamedTuple):
+    """What a probe has found."""
+
+    is_working: bool
+    found: str
+
+
+class TrialPod(NamedTuple):
+    """The path of a network namespace, and its address."""
+
+    namespace: str
+    address: str
+
+
+@asynccontextmanager
+async def trial_pods(network: PodNetworks) -> AsyncIterator[tuple[TrialPod, TrialPod]]:
+    """Provide a client, and a server that listens at `PORT`. Raises `Unavailable`."""
+    async with _trial_pod(network, "client") as client, _trial_pod(network, "server") as server:
+        with namespaces.socket_in(server.namespace) as listener:
+            listener.bind((server.address, PORT))
+            listener.listen()
+            yield client, server
+
+
+@asynccontextmanager
+async def _trial_pod(network: PodNetworks, role: str) -> AsyncIterator[TrialPod]:
+    name = f"decube-check-{role}"
+    with closing(namespaces.create(frozenset({"net"}), "", {})) as created:
+        namespace = created.places["net"]
+        with suppress(Unavailable):  # A check that was killed has left its address reserved.
+            await network.remove(name, namespace, ())
+        try:
+            addresses = await network.add(name, namespace, ())
+            yield TrialPod(namespace, addresses[0])
+        finally:
+            await network.remove(name, namespace, ())
+
+
+async def outcome_of(probe: Awaitable[str]) -> Outcome:
+    """Return the result of a probe, or why it has failed."""
+    try:
+        return Outcome(is_working=True, found=await probe)
+    except Unavailable as error:
+        return Outcome(is_working=False, found=error.message)
+
+
+async def connect(client: TrialPod, host: str, port: int) -> str:
+    """Open a TCP connection. Raises `Unavailable`."""
+    async with _connection(client, host, port):
+        return f"{host}:{port} responds"
+
+
+async def resolve(client: TrialPod) -> str:
+    """Ask the node's DNS server for the name of the API. Raises `Unavailable`."""
+    loop, query = asyncio.get_running_loop(), dns.message.make_query(API_NAME, "A")
+    async with _connection(client, DNS_ADDRESS, DNS_PORT, socket.SOCK_DGRAM) as connection:
+        await loop.sock_sendall(connection, query.to_wire())
+        response = await loop.sock_recv(connection, _RESPONSE_BYTES_MAX)
+    with suppress(dns.exception.DNSException):
+        answer = dns.message.from_wire(response).answer
+        if any(record.to_text() == API_ADDRESS for records in answer for record in records):
+            return f"{API_NAME} is {API_ADDRESS}"
+    raise Unavailable(f"{DNS_ADDRESS} does not know {API_NAME}")
+
+
+async def request_api(client: TrialPod) -> str:
+    """Send a request without credentials to the API. Raises `Unavailable`."""
+    # Nothing secret is sent and nothing is trusted, so the check needs no CA.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    async with _connection(client, API_ADDRESS, API_PORT) as connection:
+        reader, writer = await asyncio.open_connection(
+            sock=connection, ssl=context, server_hostname=API_NAME
+        )
+        try:
+            writer.write(f"GET /version HTTP/1.1\r\nhost: {API_NAME}\r\n\r\n".encode())
+            status = await reader.read(len("HTTP/1.1 200"))
+        finally:
+            writer.transport.abort()
+    if not status.startswith((b"HTTP/1.1 2", b"HTTP/1.1 401", b"HTTP/1.1 403")):
+        raise Unavailable(f"{API_ADDRESS}:{API_PORT} responds with {status!r}")
+    return f"the server responds at {API_ADDRESS}:{API_PORT}"
+
+
+@asynccontextmanager
+async def _connection(
+    client: TrialPod, host: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM
+) -> AsyncIterator[socket.socket]:
+    """Connect from a pod. Errors and delays of the whole block become `Unavailable`."""
+    try:
+        with namespaces.socket_in(client.namespace, kind) as connection:
+            connection.settimeout(0)
+            async with asyncio.timeout(_RESPONSE_S_MAX):
+                await asyncio.get_running_loop().sock_connect(connection, (host, port))
+                yield connection
+    except TimeoutError as error:
+        raise Unavailable(f"{host}:{port} does not respond") from error
+    except OSError as error:
+        raise Unavailable(f"{host}:{port}: {system_reason(error) or 'closed'}") from error

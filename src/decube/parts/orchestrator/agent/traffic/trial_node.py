@@ -1,0 +1,163 @@
+"""Builds the network of a node in a namespace of its own, for a machine that is not a node yet.
+
+It uses the agent's code, and the machine's kernel, nft and CNI plugins. It also gets a copy of the
+machine's firewall. The namespace ends with the trial, so the machine's network never changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from decube.containers.simulated import namespaces
+from decube.containers.simulated.network import PodNetworks
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Unavailable, system_reason
+from decube.kit.programs import run_program
+from decube.parts.orchestrator.agent.network import setup
+from decube.parts.orchestrator.agent.network.api_address import API_PORT
+from decube.parts.orchestrator.agent.network.policy_plan import LocalPod, plan_chains, read_policy
+from decube.parts.orchestrator.agent.network.policy_rules import PolicyRules
+from decube.parts.orchestrator.agent.network.running import DNS_PORT
+from decube.parts.orchestrator.agent.traffic import probes
+from decube.parts.orchestrator.agent.traffic.live_node import connect_through_service
+from decube.parts.orchestrator.dns.answering import Answers
+from decube.parts.orchestrator.dns.forwarding import Forwarder
+from decube.parts.orchestrator.dns.records import names_of
+from decube.parts.orchestrator.dns.serving import DatagramServer, listening_sockets
+from decube.parts.orchestrator.dns.zone import Zone
+from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS, DNS_ADDRESS, POD_NETWORK
+from decube.parts.orchestrator.service_proxy.diagnosis import find_missing_features
+from decube.parts.orchestrator.service_proxy.kernel import KernelRules
+from decube.parts.orchestrator.service_proxy.wanted import Wanted
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Sequence
+
+    from decube.parts.orchestrator.agent.traffic.probes import Outcome, TrialPod
+
+T = TypeVar("T")
+_POD_RANGE: Final = f"{POD_NETWORK.network_address}/24"
+_API_SERVICE: Final = {
+    "metadata": {"namespace": "default", "name": "kubernetes"},
+    "spec": {"clusterIP": API_ADDRESS},
+}
+_RULE: Final = {
+    "from": [{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8", "except": [_POD_RANGE]}}],
+    "ports": [{"port": 80}, {"port": "http"}, {"port": 1, "endPort": 9, "protocol": "SCTP"}],
+}
+_POLICY: Final = {"metadata": {"namespace": "default"}, "spec": {"ingress": [_RULE]}}
+"""It needs each kind of expression."""
+
+
+async def try_rules() -> str:
+    """Load every kind of rule that an agent uses. Raises `Unavailable`."""
+
+    async def load() -> None:
+        await setup.ensure_masquerade(_POD_RANGE, is_known=False)
+        if missing := await find_missing_features():
+            raise Unavailable("; ".join(f"{name}: {reason}" for name, reason in missing.items()))
+        rules, pod = PolicyRules(), LocalPod("default", {}, str(POD_NETWORK[2]))
+        await rules.apply(plan_chains([pod], [*filter(None, [read_policy(_POLICY)])]))
+        if reason := next(iter(rules.rejected.values()), rules.ipv6_error):
+            raise Unavailable(f"network policies: {reason}")
+
+    await _isolated(load)
+    return "those of Services and network policies load"
+
+
+async def probe_trial_node(plugins: Sequence[str]) -> list[Outcome]:
+    """Return whether a pod reaches a pod, a Service, DNS and the API's address.
+
+    Raises `Unavailable`.
+    """
+    firewall = await _read_firewall()
+
+    async def probe() -> list[Outcome]:
+        for command, rules in firewall:
+            with suppress(Unavailable):  # Rules can name devices that only the machine has.
+                await run_program(*command.split(), text=rules)
+        await setup.ensure_local_addresses((API_ADDRESS, DNS_ADDRESS))
+        await setup.ensure_bridge_filter()
+        await setup.ensure_bridge(_POD_RANGE)
+        with tempfile.TemporaryDirectory(prefix="decube-check-") as name:
+            setup.ensure_configuration(_POD_RANGE, Path(name), Path(name, "addresses"))
+            async with probes.trial_pods(PodNetworks(Path(name), plugins)) as (client, server):
+                attempts = (
+                    probes.connect(client, server.address, probes.PORT),
+                    _connect_through_service(client, server),
+                    _resolve(client),
+                    _connect_to_api_address(client),
+                )
+                return await asyncio.gather(*map(probes.outcome_of, attempts))
+
+    return await _isolated(probe)
+
+
+async def _isolated(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    """Run a coroutine in a new network namespace. Raises `Unavailable`.
+
+    It has its own thread and loop, because the programs and threads that it starts inherit the
+    namespace, and the worker threads of this loop would not.
+    """
+
+    async def run() -> T:
+        await run_program("ip", "link", "set", "lo", "up")
+        return await work()
+
+    def in_thread() -> T:
+        try:
+            namespaces.check(namespaces.SYSTEM.unshare(namespaces.KINDS["net"]))
+        except OSError as error:
+            text = f"cannot create a network namespace: {system_reason(error)}"
+            raise Unavailable(text) from error
+        return asyncio.run(run())
+
+    with ThreadPoolExecutor(1, "decube-check") as thread:
+        return await asyncio.get_running_loop().run_in_executor(thread, in_thread)
+
+
+async def _read_firewall() -> list[tuple[str, str]]:
+    """Return the machine's IPv4 rules, each part with the command that loads it."""
+    found: list[tuple[str, str]] = []
+    with suppress(Unavailable):
+        for line in (await run_program("nft", "list", "tables")).splitlines():
+            _, family, name = line.split(maxsplit=2)
+            if family != "ip6" and not name.startswith("decube_"):
+                found.append(("nft -f -", await run_program("nft", "list", "table", family, name)))
+    with suppress(Unavailable):
+        if rules := await run_program("iptables-save"):
+            found.append(("iptables-restore", rules))
+    return found
+
+
+async def _connect_through_service(client: TrialPod, server: TrialPod) -> str:
+    wanted = Wanted("trial")
+    wanted.node = wanted.node._replace(pod_ranges=(_POD_RANGE,))
+    await KernelRules().apply(wanted)
+    return await connect_through_service(client, server)
+
+
+async def _resolve(client: TrialPod) -> str:
+    zone = Zone("cluster.local", DNS_ADDRESS)
+    zone.replace(("default", "kubernetes"), names_of(_API_SERVICE, (), zone.domain))
+    datagrams, stream = listening_sockets(DNS_ADDRESS, DNS_PORT)
+    with datagrams, stream:
+        server = DatagramServer(datagrams, Answers(zone, Forwarder(list, SystemClock())))
+        serving = asyncio.create_task(server.run(), name="trial-dns")
+        try:
+            return await probes.resolve(client)
+        finally:
+            serving.cancel()
+            await asyncio.wait([serving])
+
+
+async def _connect_to_api_address(client: TrialPod) -> str:
+    with socket.create_server((API_ADDRESS, API_PORT)):
+        await probes.connect(client, API_ADDRESS, API_PORT)
+    return f"{API_ADDRESS}:{API_PORT} is reachable (no server is tried)"

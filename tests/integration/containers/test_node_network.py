@@ -1,0 +1,167 @@
+"""Services work across two machines, and a node shows when its network does not."""
+
+from __future__ import annotations
+
+import json
+import socket
+import subprocess
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.containerd import private_containerd
+from tests.support.faulty_nft import FaultyNft
+from tests.support.machines import cluster_of_machines, create, deployment
+from tests.support.waiting import wait_until
+from tools.servers import DECUBE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.agent import Cluster
+    from tests.support.containerd import Containerd
+
+TRAFFIC = {"pod to pod", "pod to Service", "pod to DNS", "pod to API"}
+DROP_FORWARDED = (
+    "table ip firewall { chain closed { type filter hook forward priority 0; policy drop; }; }"
+)
+
+
+@pytest.fixture(scope="module")
+def nft(tmp_path_factory: pytest.TempPathFactory) -> Iterator[FaultyNft]:
+    with pytest.MonkeyPatch.context() as patch:
+        yield FaultyNft(tmp_path_factory.mktemp("nft"), patch)
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory, nft: FaultyNft) -> Iterator[Cluster]:  # noqa: ARG001 - the agents use it
+    with cluster_of_machines(tmp_path_factory.mktemp("cluster"), ("one", "two")) as running:
+        yield running
+
+
+def run(machine: Containerd, *command: str) -> str:
+    with machine.network.entered():
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+
+def failed_checks(machine: Containerd) -> dict[str, str]:
+    """Run `decube agent check`, and return what is wrong."""
+    command = [DECUBE, "agent", "check", "-o", "json", "--containerd", machine.socket]
+    with machine.network.entered():
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.stdout, done.stderr
+    rows = json.loads(done.stdout)["requirements"]
+    assert {row["name"] for row in rows} >= TRAFFIC, rows
+    failed = {row["name"]: row["found"] for row in rows if not row["ok"]}
+    assert done.returncode == bool(failed)
+    return failed
+
+
+def state_of(machine: Containerd) -> list[Any]:
+    links = json.loads(run(machine, "ip", "-json", "link"))
+    reserved = [path.name for path in machine.directory.rglob("addresses/*/10.*")]
+    rules = run(machine, "nft", "list", "ruleset")
+    return [[link["ifname"] for link in links], reserved, rules, machine.pods()]
+
+
+def problems_of(cluster: Cluster, node: str) -> dict[str, str]:
+    """Return the reasons of the conditions that are True, without `Ready`, which must be."""
+    conditions = json.loads(cluster.kubectl("get", "node", node, "-o", "json"))["status"]
+    found = {
+        condition["type"]: condition["reason"]
+        for condition in conditions["conditions"]
+        if condition["status"] == "True"
+    }
+    assert found.pop("Ready")
+    return found
+
+
+def test_a_check_of_a_node_sends_traffic_and_leaves_nothing(cluster: Cluster) -> None:
+    """It only started a pod without a network, and passed on a node where no Service worked."""
+    agent = cluster.agents[0]
+    machine = agent.containerd
+    wait_until(lambda: "decube_services" in run(machine, "nft", "list", "tables"), "it has rules")
+    wait_until(lambda: "decube_policies" in run(machine, "nft", "list", "tables"), "it has rules")
+    before = state_of(machine)
+    assert not failed_checks(machine)
+    assert state_of(machine) == before
+    assert not list((agent.directory / "data" / "addresses").glob("*/10.*"))
+
+
+def test_a_check_before_joining_finds_a_firewall_and_a_taken_port() -> None:
+    with private_containerd() as machine:
+        before = state_of(machine)
+        assert not failed_checks(machine)
+        assert state_of(machine) == before
+        run(machine, "nft", DROP_FORWARDED)
+        with machine.network.entered(), socket.create_server(("", 443)):
+            failed = failed_checks(machine)
+        assert failed.keys() == TRAFFIC - {"pod to DNS"}
+        assert "address already in use" in failed["pod to API"]
+
+
+def test_a_deployment_responds_by_the_name_of_its_service_on_both_machines(
+    cluster: Cluster,
+) -> None:
+    """With nft 1.0.6, Linux 7 rejected the whole table of Services."""
+    script = "mkdir /www; hostname > /www/name; exec httpd -f -p 8080 -h /www"
+    # The resolver of this machine: busybox has none that works.
+    paths = {path.strip("/"): path for path in ("/usr", "/lib", "/lib64")}
+    volumes = [{"name": name, "hostPath": {"path": path}} for name, path in paths.items()]
+    web = deployment("web", 2, script, volumes=volumes)
+    web["spec"]["template"]["spec"]["containers"][0] |= {
+        "env": [{"name": "PATH", "value": "/bin:/usr/bin"}],
+        "volumeMounts": [
+            {"name": name, "mountPath": path, "readOnly": True} for name, path in paths.items()
+        ],
+    }
+    create(cluster, web)
+    cluster.kubectl("expose", "deployment", "web", "--port=80", "--target-port=8080")
+    pods = json.loads(cluster.kubectl("get", "pods", "-o", "json"))["items"]
+    assert {pod["spec"]["nodeName"] for pod in pods} == {"one", "two"}
+    names = {pod["metadata"]["name"] for pod in pods}
+    request = 'printf "GET /name HTTP/1.0\\r\\n\\r\\n" | nc -w 3 "$1" 80 | tail -n 1'
+    requests = f"set -- $(getent ahostsv4 web); for i in $(seq 10); do {request}; done"
+    for name in names:
+        command = ("exec", name, "--", "sh", "-c", requests)
+        wait_until(
+            lambda command=command: set(cluster.kubectl(*command).split()) == names,
+            f"both pods respond to {name}",
+        )
+    assert not problems_of(cluster, "one")
+
+
+def test_failures_are_conditions_and_events_until_they_are_repaired(
+    cluster: Cluster, nft: FaultyNft
+) -> None:
+    """They were only logged, and a taken port 443 ended the proxy and DNS."""
+    agent = cluster.agents[1]
+    agent.stop()
+    with ExitStack() as faults:
+        nft.reject("decube_services", "decube_policies")
+        faults.callback(nft.reject)
+        run(agent.containerd, "nft", "flush", "ruleset")
+        with agent.containerd.network.entered():
+            for port in (53, 443):
+                faults.enter_context(socket.create_server(("", port)))
+        agent.start()
+        expected = {
+            "ServiceProxyDegraded": "ServiceRulesFailed",
+            "NetworkPolicyDegraded": "PolicyRulesFailed",
+            "DNSDegraded": "DNSNotListening",
+            "NetworkDegraded": "APIAddressUnavailable",
+        }
+        wait_until(lambda: problems_of(cluster, "two") == expected, "the node has conditions")
+        events = ("get", "events", "--field-selector=involvedObject.name=two,type=Warning")
+        wait_until(
+            lambda: all(reason in cluster.kubectl(*events) for reason in expected.values()),
+            "the node has events",
+        )
+        # A pod without a policy needs none of these rules.
+        cluster.run_pod("plain", nodeName="two")
+        cluster.kubectl("wait", "--for=condition=Ready", "pod/plain", "--timeout=60s")
+        assert failed_checks(agent.containerd).keys() == {"nftables rules", *TRAFFIC} - {
+            "pod to pod"
+        }
+    wait_until(lambda: not problems_of(cluster, "two"), "the conditions are False")
+    wait_until(lambda: "ProblemResolved" in cluster.kubectl("describe", "node", "two"), "an event")
