@@ -218,6 +218,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
                 data_directory=Path(directory),
                 metrics=metrics,
                 guard=control,
+                keyring=_NOTHING,
                 is_leader=_NOTHING,
             )
         )

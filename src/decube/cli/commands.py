@@ -48,6 +48,7 @@ _COMMANDS: Final = {
     "store": "store.commands",
     "migrate": "migrate.commands",
     "cluster": "cluster.commands",
+    "cluster-secret": "cluster_secret",
     "certs": "certs.commands",
     "config": "configuration",
     "completion": "completion",

@@ -23,6 +23,7 @@ OPTION_KEYS: Final = {
     "--etcd-address": ("node.listen_address",),
     "--endpoints": ("store.endpoints",),
     "--log-level": ("logging.level",),
+    "--lost-secret": ("cluster.lost_secret",),
     "--orchestrator": ("orchestrator.enabled",),
     "--agent": ("orchestrator.enabled", "orchestrator.agent_enabled"),
 }

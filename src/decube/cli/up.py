@@ -35,6 +35,13 @@ def up(
     log_level: Annotated[
         Literal["debug", "info", "warn", "error"] | None, Parameter(help="The lowest level to log.")
     ] = None,
+    lost_secret: Annotated[
+        str | None,
+        Parameter(
+            help="Start without a cluster secret that is lost for good, by the id that a failed "
+            "start names. Deletes the values that it encrypts, and logs each one."
+        ),
+    ] = None,
     assignments: Assignments = (),
 ) -> int:
     """Start a server and run it until SIGTERM or Ctrl-C.
@@ -60,6 +67,7 @@ def up(
         "--etcd-address": etcd_address,
         "--endpoints": endpoints,
         "--log-level": log_level,
+        "--lost-secret": lost_secret,
         "--orchestrator": "true" if orchestrator or agent else None,
         "--agent": "true" if agent else None,
     }

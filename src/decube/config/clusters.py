@@ -59,10 +59,11 @@ def _problems(settings: Settings) -> Iterator[str]:
             "node.listen_address: the other machines must reach this etcd: write "
             f":{settings.node.listen_address.port} for all interfaces"
         )
-    if secures_members(settings) and not settings.cluster.secret:
+    has_secret = bool(settings.cluster.secret or settings.cluster.secret_file)
+    if secures_members(settings) and not has_secret:
         yield (
             "cluster.secret: the machines need it for the certificates between them: set the same "
             "secret on all, for example from `openssl rand -hex 32`"
         )
-    if settings.cluster.previous_secret and not settings.cluster.secret:
+    if settings.cluster.previous_secret and not has_secret:
         yield "cluster.previous_secret: it needs cluster.secret"

@@ -67,6 +67,8 @@ def _store(settings: Settings, where: Callable[[str], str]) -> Iterator[str]:
         )
     if store.backend == "tikv":
         yield from _tikv(settings)
+    if settings.cluster.secret and settings.cluster.secret_file:
+        yield "cluster.secret and cluster.secret_file exclude each other: set one of them"
     if bool(store.cert_file) != bool(store.key_file):
         yield "store.cert_file and store.key_file go together: set both or none"
     if bool(store.username) != bool(store.password):

@@ -219,3 +219,10 @@ def _check_printable(text: str) -> None:
     for char in text:
         if not char.isprintable():
             raise ValueError(f"contains an invisible character (U+{ord(char):04X}): remove it")
+
+
+def read_secret_id(text: str) -> str:
+    """Check the id of a secret or key, or the word for a damaged keyring."""
+    if not re.fullmatch(r"[0-9a-f]{8}|keyring", text):
+        raise ValueError("expected the id that the failed start names, like 5f0c1d2e")
+    return text

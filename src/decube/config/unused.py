@@ -69,7 +69,7 @@ _CONDITIONS: Final = (
         "the backend tikv has no data on this server",
     ),
     _Unused(
-        ("cluster.",),
+        ("cluster.own_address", "cluster.re", "cluster.etcd_"),
         lambda settings: not runs_cluster(settings),
         "it applies to the backend cluster",
     ),

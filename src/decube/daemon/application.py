@@ -17,11 +17,13 @@ from decube.access.web_sessions import WebSessions
 from decube.client.local_token import FILE_NAME, ensure_token
 from decube.daemon.api.part import NodePart
 from decube.daemon.health_socket import HealthSocket
+from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
 from decube.daemon.service_manager import keep_alive, watchdog_interval_s
 from decube.daemon.web_page import Shown, web_parts
 from decube.election.election import Candidate
 from decube.election.leadership import Leadership
+from decube.keyring.snapshots import SnapshotKeys
 from decube.kit import logging
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
@@ -57,6 +59,7 @@ if TYPE_CHECKING:
     from decube.daemon.listeners import Listeners
     from decube.daemon.orchestrator import Orchestrator
     from decube.election.leadership import LeaderWork
+    from decube.keyring.service import Keyring
     from decube.store.protocol import Store
 
 _DAY_S = 24 * 60 * 60
@@ -107,9 +110,11 @@ async def open_application(
     )
     kept = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
     await access.open()
+    keys = await open_keyring(facts, backend, data_directory)
     mode = GuardedMode(access, store, backend.own, settings, _owner_token(data_directory))
+    common = _Common(store, unreadable, data_directory, metrics, kept, access, keys.keyring)
     parts: tuple[Part, ...] = (
-        *_parts(facts, backend, _Common(store, unreadable, data_directory, metrics, kept, access)),
+        *_parts(facts, backend, common),
         AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
         LocalAccessPart(access, mode.owner),
     )
@@ -124,12 +129,13 @@ async def open_application(
             data_directory=data_directory,
             metrics=metrics,
             guard=access,
+            keyring=keys.keyring,
             is_leader=lambda: facts.leadership.is_leader,
         )
         parts += jobs_parts(needs)
     orchestrator = None
     if settings.orchestrator.enabled:
-        orchestrator = await _orchestrator(facts, store, access, data_directory)
+        orchestrator = await _orchestrator(facts, common)
         orchestrator.part.api.metrics.add_to(metrics)
         parts += (orchestrator.part, orchestrator.connection_details)
     if settings.api.rest.enabled:
@@ -149,7 +155,7 @@ async def open_application(
     elif orchestrator is not None:
         tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
     tasks.append(Task("health", HealthSocket(data_directory, facts).run))
-    tasks.append(Task("access", access.run))
+    tasks += [Task("access", access.run), Task("keyring", keys.run)]
     if backend.secrets is not None:
         tasks.append(Task("server-secrets", backend.secrets.follow_state))
     return Application(parts, tuple(tasks), access)
@@ -164,10 +170,12 @@ class _Common(NamedTuple):
     metrics: CollectorRegistry
     access: KeptAccess
     guard: AccessControl
+    keyring: Keyring
 
 
 def _parts(facts: NodeFacts, backend: Backend, common: _Common) -> tuple[Part, ...]:
-    store, unreadable, data_directory, metrics, access, guard = common
+    store, unreadable, data_directory, metrics, access, guard, keyring = common
+    keys = SnapshotKeys(keyring)
     settings, replication = facts.settings, backend.replication
     resources = {kind.resource: kind.scope() for kind in (PODS, LEASES)}
     maintenance = MaintenancePart(store, resources, metrics)
@@ -182,7 +190,8 @@ def _parts(facts: NodeFacts, backend: Backend, common: _Common) -> tuple[Part, .
         data_directory,
         metrics,
         ServerRole(
-            restore=backend.restore and access.around(backend.restore),
+            restore=backend.restore and keys.around(access.around(backend.restore)),
+            keys=keys,
             check_role=replication.check_restores if replication is not None else any_role,
             is_leader=lambda: facts.leadership.is_leader,
         ),
@@ -211,17 +220,16 @@ def _tasks(facts: NodeFacts, certificates: Certificates, metrics: CollectorRegis
     return tasks
 
 
-async def _orchestrator(
-    facts: NodeFacts, store: Store, access: AccessControl, data_directory: Path
-) -> Orchestrator:
+async def _orchestrator(facts: NodeFacts, common: _Common) -> Orchestrator:
     await asyncio.to_thread(importlib.import_module, "decube.daemon.orchestrator")
     from decube.access.planted_grants import remove_planted_grants  # noqa: PLC0415 - only now
     from decube.daemon.orchestrator import Orchestrator  # noqa: PLC0415 - by the thread
 
+    store, access = common.store, common.guard
     is_trusted = access.is_on or facts.settings.access.insecure_open_routes
     if not is_trusted and not access.is_standby():
         await remove_planted_grants(store)
-    return Orchestrator(facts, store, access, data_directory)
+    return Orchestrator(facts, store, access, common.data_directory, common.keyring)
 
 
 def _owner_token(data_directory: Path) -> OwnerToken:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.config.clusters import secures_members
+from decube.keyring.sources import configured_secrets
 from decube.parts.etcd_clusters.certificates import derive_authority
 from decube.parts.etcd_clusters.member_tls import MemberTls, tls_next_to
 from decube.parts.etcd_clusters.options import AuthorityOptions
@@ -42,8 +43,7 @@ def derive_certificates(
     """
     if not secures_members(settings):
         return None
-    secrets = (settings.cluster.secret, settings.cluster.previous_secret)
-    ca = derive_authority(data_directory / DIRECTORY, [secret for secret in secrets if secret])
+    ca = derive_authority(data_directory / DIRECTORY, configured_secrets(settings.cluster))
     node = settings.node
     advertised = node.advertise_host or node.advertise_address.rpartition(":")[0].strip("[]")
     hosts = (own.peer.host, advertised or node.listen_address.host, *_LOCAL)

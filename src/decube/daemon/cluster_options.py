@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.config.clusters import GOSSIP_PORT_DISTANCE
 from decube.config.listener_tls import tls_of
+from decube.keyring.sources import configured_secrets
 from decube.kit.addresses import ALL_INTERFACES, Address
 from decube.kit.durations import Duration
 from decube.parts.etcd_clusters.backups.opening import open_backups
@@ -79,7 +80,6 @@ def surroundings(
 ) -> Surroundings:
     """Return what the manager works with. Raises `Invalid` for certificates and secrets."""
     gossip = [_gossip_address(peer) for peer in settings.node.peer_addresses]
-    secrets = (settings.cluster.secret, settings.cluster.previous_secret)
     wanted = settings.snapshot
     backups = BackupSettings(
         interval=wanted.interval if wanted.enabled else Duration(0),
@@ -98,7 +98,7 @@ def surroundings(
             listen=str(_listening(_gossip_address(own.peer))),
             advertise=str(_gossip_address(own.peer)),
             label="decube",
-            keys=tuple(key_of(secret) for secret in secrets if secret),
+            keys=tuple(map(key_of, configured_secrets(settings.cluster))),
         ),
         discovery=open_discovery(
             DiscoverySettings(initial_peers=tuple(map(str, gossip))), own.peer.port

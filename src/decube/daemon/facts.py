@@ -10,6 +10,8 @@ from decube.model.replication import NOT_REPLICATED
 from decube.serving.node_info import NodeInfo
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.config.listener_tls import ListenerName
     from decube.config.settings import Settings
     from decube.kit.addresses import Address
@@ -86,6 +88,8 @@ class NodeFacts:
         self.health: HealthSource | None = None
         # The etcd cluster of the backend `cluster`.
         self.cluster: ClusterService | None = None
+        # Returns why the cluster secret does not fit the store, or "".
+        self.keyring_problem: Callable[[], str] = str
         self.peer_address = ""
         self.rest_address = ""
         self.grpc_address = ""
@@ -125,8 +129,8 @@ class NodeFacts:
         )
 
     def stopped(self) -> str:
-        """Return the reason why the store accepts no writes, "" while it does."""
-        return self.health.stopped() if self.health is not None else ""
+        """Return the reason why the store accepts no writes or cannot be decrypted, or ""."""
+        return (self.health.stopped() if self.health is not None else "") or self.keyring_problem()
 
     def alarm(self) -> str:
         """Return the name of the alarm that is raised, "" for none."""

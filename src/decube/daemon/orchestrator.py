@@ -11,7 +11,6 @@ import structlog
 
 from decube.access.always_on import AlwaysOn
 from decube.client.places import Place
-from decube.daemon.identity_secret import read_identity_secret
 from decube.daemon.leader_work import run_on_primary, supervised
 from decube.daemon.own_agent import run_agent
 from decube.kit.clock import SystemClock
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
     from decube.daemon.facts import NodeFacts
     from decube.daemon.leader_work import Work
+    from decube.keyring.service import Keyring
     from decube.kit.addresses import Address
     from decube.store.protocol import Store
 
@@ -51,7 +51,12 @@ class Orchestrator:
     """The part, and its listener."""
 
     def __init__(
-        self, facts: NodeFacts, store: Store, access: AccessControl, data_directory: Path
+        self,
+        facts: NodeFacts,
+        store: Store,
+        access: AccessControl,
+        data_directory: Path,
+        keyring: Keyring,
     ) -> None:
         """Read or create the identity of the server. Raises `StartFailure` and `Invalid`."""
         settings = facts.settings.orchestrator
@@ -62,9 +67,8 @@ class Orchestrator:
         self._address = settings.address
         self._drain = Drain()
         now = SystemClock().now()
-        secret = read_identity_secret(data_directory, settings.secret_key_file)
         try:
-            self._files = IdentityFiles(data_directory, secret, now)
+            self._files = IdentityFiles(data_directory, keyring.identity(), now)
             own = self._own_host(self._address)
             hosts = dict.fromkeys((*_NAMES, *_SERVICE, API_ADDRESS, own))
             certificate = ServerCertificate(self._files.tls(tuple(hosts)), now)
@@ -73,6 +77,7 @@ class Orchestrator:
                 self._files.identity(),
                 AlwaysOn(access),
                 self._drain,
+                encryption=keyring.kubernetes,
                 registry=registry,
                 node_grace_s=settings.node_timeout.seconds,
             )

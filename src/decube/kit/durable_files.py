@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
 PARTIAL: Final = ".partial"
@@ -20,6 +21,18 @@ def replace_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
     The content is durable. The rename is after `sync_directory`. Of several writers, the last one
     decides, so each has a partial file of its own.
     """
+    _write(path, content, mode, os.replace)
+
+
+def create_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
+    """Write a new file in one step, like `replace_file`. Of several writers, the first one decides.
+
+    Raises `FileExistsError` and other `OSError`s.
+    """
+    _write(path, content, mode, os.link)
+
+
+def _write(path: Path, content: bytes, mode: int, publish: Callable[[Path, Path], None]) -> None:
     partial = path.with_name(f"{path.name}.{secrets.token_hex(4)}{PARTIAL}")
     descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     try:
@@ -27,11 +40,10 @@ def replace_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
-        partial.replace(path)
-    except BaseException:
+        publish(partial, path)
+    finally:
         with suppress(OSError):
             partial.unlink()
-        raise
 
 
 def sync_directory(folder: Path) -> None:

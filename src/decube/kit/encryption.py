@@ -43,6 +43,16 @@ class Encryption:
         self._purpose = purpose
         self._secrets: dict[bytes, bytes] = {}
         self._ciphers: dict[tuple[bytes, str], AESGCM] = {}
+        self.use(secrets)
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """The ids of the secrets, as `secret_id` returns them."""
+        return tuple(identity.hex() for identity in self._secrets)
+
+    def use(self, secrets: Sequence[str | bytes]) -> None:
+        """Replace the secrets. Raises `Invalid` for one that can be guessed."""
+        by_id: dict[bytes, bytes] = {}
         for secret in secrets:
             content = secret.encode() if isinstance(secret, str) else bytes(secret)
             if len(content) < SECRET_BYTES_MIN:
@@ -51,7 +61,8 @@ class Encryption:
                     "with python3 -c 'import secrets; print(secrets.token_urlsafe(32))'",
                     field="secrets",
                 )
-            self._secrets.setdefault(self._derive(content, b"id")[:_ID_BYTES], content)
+            by_id.setdefault(self._derive(content, b"id")[:_ID_BYTES], content)
+        self._secrets, self._ciphers = by_id, {}
 
     def encrypt(self, value: bytes, field: str, owner: bytes) -> str:
         """Encrypt the value of a field. Raises `UnknownSecret` without a secret."""

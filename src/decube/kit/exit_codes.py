@@ -26,6 +26,7 @@ class ExitCode(IntEnum):
     CANNOT_LISTEN = 26
     CERTIFICATE_UNUSABLE = 27
     STORE_STOPPED = 28
+    SECRET_MISSING = 29
 
 
 MEANINGS: Mapping[ExitCode, str] = {
@@ -42,6 +43,8 @@ MEANINGS: Mapping[ExitCode, str] = {
     ExitCode.STORE_STOPPED: "The store stopped writing a minute ago, because of the IO error in "
     "the message, or because its data directory was removed. A restart recovers all acknowledged "
     "writes whose files exist.",
+    ExitCode.SECRET_MISSING: "The store needs another cluster secret or a key file; the message "
+    "names it.",
 }
 
 

@@ -12,5 +12,7 @@ SECRET_KEY: Final = b"/decube/access/server-secret"
 KUBERNETES_SECRET_KEY: Final = b"/decube/kubernetes/server-secret"
 """Protects the Kubernetes API's objects there, also while access control is off."""
 SERVER_SECRETS: Final = frozenset({SECRET_KEY, KUBERNETES_SECRET_KEY})
+SIGNING_KEYS_PREFIX: Final = b"/decube/access/signing-keys/"
+"""The public keys that verify signed tokens."""
 SECRET_HEADER: Final = "decube-server-secret"  # noqa: S105 - a name
 """The metadata with which a server shows the secret on an etcd port."""

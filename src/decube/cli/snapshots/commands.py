@@ -15,7 +15,7 @@ from decube.cli.snapshots.progress import wait_until_completed, with_progress
 from decube.cli.snapshots.restore import restore
 from decube.cli.table import print_table
 from decube.client.rest import SNAPSHOTS
-from decube.kit.errors import Damaged
+from decube.kit.errors import Damaged, Denied
 
 app = App(name="snapshots", help="Create, check and restore snapshots.", version_flags=[])
 
@@ -67,6 +67,11 @@ def create(
         raise
     created = client.call("GET", SNAPSHOT.path(started["id"]))["snapshot"]
     SNAPSHOT.print_done(created, "created", output)
+    if created.get("secret_id") and output == "table":
+        report(
+            f"a restore on a new machine also needs the cluster secret ({created['secret_id']})",
+            "`decube cluster-secret show` prints it on the server; keep it in another place",
+        )
 
 
 @app.command(name="list")
@@ -104,6 +109,8 @@ def get(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -> N
 def verify(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -> None:
     """Read a snapshot and check all hashes. Exit code 12 if it is damaged.
 
+    Exit code 11 if it needs a cluster secret or a key that the server does not have.
+
     For example:
 
         decube snapshots verify snap-20260131T120000000Z-1f2e3d4c
@@ -117,6 +124,7 @@ def verify(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -
             ("chunks", str(result["chunks_checked"])),
             ("read", size_text(result["bytes_checked"])),
             *([("dump", _DUMP[result["image_checked"]])] if result["valid"] else []),
+            *([("secret", "missing")] if result.get("secret_error") else []),
             *(("damaged", line) for line in result["errors"]),
         ]
         print_table(("CHECK", "RESULT"), rows)
@@ -126,6 +134,12 @@ def verify(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -
         print_object(result, output)
     if not result["valid"]:
         raise Damaged(f"snapshot {result['id']} is damaged: do not rely on it")
+    if result.get("secret_error"):
+        raise Denied(
+            result["secret_error"],
+            hint="add it as a further line to the server's secret file, or give it to `decube "
+            "snapshots restore --from` with --secret-file",
+        )
 
 
 @app.command

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from decube.cli.failures import report as write_message
 from decube.cli.kv.target import EtcdTarget, with_store
 from decube.cli.snapshots.places import find_snapshots
+from decube.cli.snapshots.secret import RestoreSecret
 from decube.cli.snapshots.tokens import restored_tokens, tokens_in
 from decube.kit.errors import (
     Conflict,
@@ -51,8 +52,11 @@ async def fill_endpoint(offline: Offline, report: Report, node: Node) -> dict[st
         reporter = _reporter(report, manifest)
         return open_snapshot(index, manifest, offline.identity_file, reporter)
 
+    secret = RestoreSecret(offline)
+
     async def fill(store: RemoteStore) -> dict[str, Any]:
         await store.status()
+        await secret.check_snapshot(manifest, opened)
         # Reads the snapshot twice: a key that etcd refuses must not end the fill halfway.
         async with opened() as snapshot:
             await check_sizes(store, snapshot.dump)
@@ -67,6 +71,7 @@ async def fill_endpoint(offline: Offline, report: Report, node: Node) -> dict[st
                 "publish the jobs there, or restore the snapshot in place or with --data-dir",
             )
         result = {"keys": keys, **await restored_tokens(store, end=offline.end_tokens)}
+        result |= await secret.finish_endpoint(store)
         for key, value in filling.omitted.items():
             await store.put(Put(key, value))
         return result
@@ -90,6 +95,9 @@ async def fill_directory(offline: Offline, report: Report, _node: Node) -> dict[
     directory = directory.expanduser().absolute()
     replay = _replay(offline)
     index, candidates = await find_snapshots(offline.from_place, _is_early_enough(replay))
+    secret = RestoreSecret(offline)
+    if replay is None:  # a log can change the keyring
+        secret.check_manifest(candidates[0])
     is_new = claim(directory)
     try:
         for manifest in candidates:
@@ -103,8 +111,9 @@ async def fill_directory(offline: Offline, report: Report, _node: Node) -> dict[
                     if manifest is candidates[-1] or not _is_too_new(error, manifest, replay):
                         raise await asyncio.to_thread(_explained, error, replay) from error
                     continue
+                lost = await secret.finish_directory(manifest, directory)
                 tokens = await tokens_in(directory, end=offline.end_tokens)
-                return {**_result(manifest, directory, made), **tokens}
+                return {**_result(manifest, directory, made), **lost, **tokens}
     except BaseException:
         release(directory, is_new=is_new)
         raise

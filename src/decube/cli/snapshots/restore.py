@@ -54,6 +54,24 @@ class Offline:
         Path | None,
         Parameter(help="The age identity that decrypts the snapshot.", group=_GROUP),
     ] = None
+    secret_file: Annotated[
+        tuple[Path, ...],
+        Parameter(
+            negative=(),
+            help="A file with the cluster secret, which Secrets and secrets of jobs need; or "
+            "secret.key or jobs.key of an earlier version. Can be repeated. Default: "
+            "DECUBE_CLUSTER_SECRET or DECUBE_CLUSTER_SECRET_FILE.",
+            group=_GROUP,
+        ),
+    ] = ()
+    lost_secret: Annotated[
+        str,
+        Parameter(
+            help="Restore without a secret that is lost for good, by the id that a failed restore "
+            "names. Leaves out the values that it encrypts, and lists them.",
+            group=_GROUP,
+        ),
+    ] = ""
     to_revision: Annotated[
         int | None,
         Parameter(help="With --log-dir: the last revision to restore.", group=_GROUP),
@@ -120,7 +138,8 @@ def restore(
 
         decube snapshots restore snap-20260131T120000000Z-1f2e3d4c --yes
         decube snapshots restore before-upgrade
-        decube snapshots restore --from s3://backups/prod --data-dir NEW
+        decube snapshots restore --from s3://backups/prod --data-dir NEW \
+            --secret-file cluster-secret.key
         decube snapshots restore --from /srv/backups --data-dir NEW \
             --log-dir OLD --to-time 2026-01-31T12:00:00Z
         decube snapshots restore --from s3://backups --to-endpoint HOST:2379
@@ -199,6 +218,7 @@ def _check_from_etcd(offline: Offline, snapshot: str) -> None:
         "SNAPSHOT": snapshot,
         "--from": offline.from_place,
         "--identity-file": offline.identity_file,
+        "--lost-secret": offline.lost_secret,
         "--log-dir": offline.log_dir,
         "--to-revision": offline.to_revision,
         "--to-time": offline.to_time,
@@ -245,8 +265,10 @@ def _print_result(result: dict[str, Any], output: OutputFormat) -> None:
     if output == "name":
         return
     for key, value in result.items():
-        if key not in ("file", "snapshot", "tokens"):
+        if key not in ("file", "snapshot", "tokens", "lost_values"):
             print_line(f"  {key.replace('_', ' ')}: {value}")
+    for title in result.get("lost_values", ()):
+        print_line(f"  lost: {title}")
     tokens = result.get("tokens") or []
     for token in tokens:
         print_line(f"  valid again: token {token['id']} of {token['user']}")

@@ -1,4 +1,4 @@
-"""Section `cluster`: the etcd cluster that DeCube runs itself."""
+"""Section `cluster`: the cluster secret, and the etcd cluster that DeCube runs itself."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from decube.kit.durations import Duration, parse_duration
 
 
 class ClusterSettings(Section, frozen=True, kw_only=True):
-    """The backend `cluster`: an etcd member on each machine. See docs/howto/three-machines.md."""
+    """The cluster secret, and the backend `cluster`. See docs/howto/cluster-secret.md."""
 
     own_address: Annotated[
         str,
@@ -25,13 +25,29 @@ class ClusterSettings(Section, frozen=True, kw_only=True):
     secret: Annotated[
         str,
         secret(
-            "Secret of the machines, the same on all. It encrypts gossip, and the certificates "
-            "between the machines follow from it. Several machines need it."
+            "The cluster secret, the same on all servers of a store. It encrypts the store's keys. "
+            "With the backend `cluster` it also protects the traffic between the machines, and "
+            "several machines need it. Empty: the one in `cluster.secret_file`."
+        ),
+    ] = ""
+    secret_file: Annotated[
+        str,
+        file(
+            "File with the cluster secret on its first line, and accepted earlier ones below it. "
+            "Empty: `cluster-secret.key` in `node.data_dir`, which a new store creates."
         ),
     ] = ""
     previous_secret: Annotated[
         str, secret("The secret before, accepted while `cluster.secret` changes on all machines.")
     ] = ""
+    lost_secret: Annotated[
+        tuple[str, ...],
+        text(
+            "Ids of secrets and keys that are lost for good, as a failed start names them. The "
+            "server deletes the values that they encrypt, and logs each one.",
+            texts.read_secret_id,
+        ),
+    ] = ()
     restore: Annotated[
         Literal["auto", "ask", "never"],
         Meta(

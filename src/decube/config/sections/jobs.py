@@ -36,8 +36,9 @@ class JobsSettings(Section, frozen=True, kw_only=True):
     secret_key_file: Annotated[
         str,
         file(
-            "File with the keys that encrypt the secrets of jobs: the same on all servers of a "
-            "store. Empty: `jobs.key` in `node.data_dir`, created when it is missing."
+            "File with keys for the secrets of jobs, which the keyring imports; the first one "
+            "encrypts. It is created when it is missing. Empty: `jobs.key` in `node.data_dir`, if "
+            "it exists."
         ),
     ] = ""
     executor_ttl: Annotated[

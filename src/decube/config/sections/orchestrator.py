@@ -37,8 +37,8 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
     secret_key_file: Annotated[
         str,
         file(
-            "File with the secret from which the certificates and the encryption of Secrets "
-            "follow: the same on all servers of a store. Empty: `kubernetes/secret.key` in "
-            "`node.data_dir`, created when it is missing."
+            "File with the identity secret, from which the CA and the key of Secrets are derived. "
+            "The keyring imports it. Empty: `kubernetes/secret.key` in `node.data_dir` if it "
+            "exists, else a random one."
         ),
     ] = ""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from decube.parts.jobs.calls.part import CallsPart
@@ -21,7 +20,7 @@ from decube.parts.jobs.runs.catalogue import Catalogue
 from decube.parts.jobs.runs.part import RunsPart
 from decube.parts.jobs.runs.scheduled import RunsForSchedules
 from decube.parts.jobs.schedules.part import SchedulesPart
-from decube.parts.jobs.secrets.keys import FILE_NAME, SecretKeys
+from decube.parts.jobs.secrets.keys import SecretKeys
 from decube.parts.jobs.secrets.part import SecretsPart
 from decube.parts.jobs.secrets.rotation import Rotation
 from decube.parts.jobs.secrets.service import Secrets
@@ -30,11 +29,13 @@ from decube.serving.rest.cors import Cors
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
     from prometheus_client import CollectorRegistry
 
     from decube.access.guard import Guard
     from decube.config.settings import Settings
+    from decube.keyring.service import Keyring
     from decube.objects.unreadable import UnreadableRows
     from decube.serving.part import Part
     from decube.store.protocol import Store
@@ -50,6 +51,7 @@ class JobsNeeds:
     data_directory: Path
     metrics: CollectorRegistry
     guard: Guard
+    keyring: Keyring
     is_leader: Callable[[], bool]
 
 
@@ -57,7 +59,7 @@ def jobs_parts(needs: JobsNeeds) -> tuple[Part, ...]:
     """Return what the server serves and runs for jobs. `access` checks each of their requests."""
     access = LocalAccess(needs.guard, needs.settings, needs.data_directory)
     jobs = Jobs(needs.store, needs.unreadable)
-    secrets = Secrets(needs.store, _secret_keys(needs), needs.unreadable)
+    secrets = Secrets(needs.store, SecretKeys(needs.keyring), needs.unreadable)
     catalogue = Catalogue(jobs, secrets)
     runs = RunsPart(needs, catalogue, access.user_of)
     for_schedules = RunsForSchedules(runs.runs, catalogue, runs.dispatcher)
@@ -88,8 +90,3 @@ def jobs_parts(needs: JobsNeeds) -> tuple[Part, ...]:
         OctaviusPart(services, Registrations(needs.store, secrets, needs.unreadable)),
         *((ProctorPart(services, cors),) if needs.settings.jobs.proctor_api else ()),
     )
-
-
-def _secret_keys(needs: JobsNeeds) -> SecretKeys:
-    configured = needs.settings.jobs.secret_key_file
-    return SecretKeys(Path(configured) if configured else needs.data_directory / FILE_NAME)

@@ -6,7 +6,6 @@ import asyncio
 from typing import TYPE_CHECKING, cast
 
 from decube.kit.clock import SystemClock
-from decube.kit.encryption import Encryption
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.api_servers import ApiServers
 from decube.parts.orchestrator.autoscaling.running import Autoscaling
@@ -44,6 +43,7 @@ if TYPE_CHECKING:
     from litestar.types import ASGIApp
 
     from decube.access.always_on import AlwaysOn
+    from decube.kit.encryption import Encryption
     from decube.parts.orchestrator.identity.files import Identity
     from decube.parts.orchestrator.node_registry.configuration import Registry
     from decube.serving.rest.drain import Drain
@@ -60,6 +60,7 @@ class OrchestratorPart(Part):
         guard: AlwaysOn,
         drain: Drain,
         *,
+        encryption: Encryption,
         registry: Registry | None = None,
         node_grace_s: float = GRACE_S,
     ) -> None:
@@ -69,7 +70,7 @@ class OrchestratorPart(Part):
         """
         self._node_grace_s = node_grace_s
         self._registry = registry
-        self._encryption = Encryption([identity.secret], "kubernetes")
+        self._encryption = encryption
         self._identity = identity
         self._clock = SystemClock()
         self._is_leading = False

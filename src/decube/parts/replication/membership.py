@@ -7,6 +7,7 @@ each command of the operator, so that the store forwards to the right server.
 from __future__ import annotations
 
 import hmac
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
@@ -22,7 +23,8 @@ from decube.store.embedded.replication import PeerTls, ReplicationOptions
 from decube.store.forwarding import EMPTY_STORE_REVISION, NO_PRIMARY_HINT, ForwardingStore
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterable, Sequence
+    from collections.abc import AsyncIterable, Callable, Sequence
+    from contextlib import AbstractAsyncContextManager
 
     from decube.config.settings import Settings
     from decube.kit.addresses import Address
@@ -63,6 +65,8 @@ class Membership:
         self._clock: Clock = SystemClock()
         self._token = settings.replication.token
         self._last_leader = ""
+        self.promoting: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
+        """Surrounds a promotion, and can reject it."""
         self.store = ForwardingStore(
             own,
             lambda address: _store_of_primary(address, settings, own),
@@ -99,11 +103,12 @@ class Membership:
     async def promote(self, *, force: bool = False) -> None:
         """Become the primary; see `Replicator.promote`."""
         lacked = self.look().missing
-        await self._core.promote(force=force)
-        # The last primary may have had an older version, whose clients could write them.
-        await ServerSecrets.of(self._own).renew()
+        async with self.promoting():
+            await self._core.promote(force=force)
+            # The last primary may have had an older version, whose clients could write them.
+            await ServerSecrets.of(self._own).renew()
+            await self.follow_role()
         _log.warning("this server is the primary now", **self._position(), lacked=lacked or None)
-        await self.follow_role()
 
     async def demote(self) -> None:
         """Become a standby; see `Replicator.demote`."""

@@ -220,6 +220,7 @@ def view_of(manifest: Manifest) -> SnapshotView:
         format_version=manifest.format_version,
         tool_version=manifest.tool_version,
         cluster_id=manifest.cluster_id,
+        secret_id=manifest.keyring.secret_id if manifest.keyring else "",
         progress=_ALL,
     )
 

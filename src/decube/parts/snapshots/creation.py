@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from decube.archives.chunks import ChunkForm
     from decube.archives.writing import Written
+    from decube.keyring.snapshots import SnapshotKeys
     from decube.parts.snapshots.activity import Activity
     from decube.parts.snapshots.dependencies import DumpSource
     from decube.parts.snapshots.index import SnapshotIndex
@@ -29,6 +30,7 @@ class Creation:
     index: SnapshotIndex
     form: ChunkForm
     tool_version: str
+    keys: SnapshotKeys | None = None
 
     async def run(self, activity: Activity) -> Manifest:
         """Create a snapshot. After an error or a cancel, its chunks are removed if possible."""
@@ -38,6 +40,7 @@ class Creation:
         folder = self.index.folder(activity.id)
         try:
             async with self.source.dump() as dump:
+                keyring = await self.keys.ids_at(dump.revision) if self.keys else None
                 written = await self._write(dump, folder, activity.advance)
                 revision = dump.revision
             manifest = Manifest(
@@ -55,6 +58,7 @@ class Creation:
                 compression=self.form.compression,
                 encryption=self.form.encryption,
                 metadata=activity.metadata,
+                keyring=keyring,
                 chunks=written.chunks,
             )
             await self.index.commit(manifest)

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
+    from decube.keyring.snapshots import SnapshotKeys
     from decube.parts.snapshots.index import SnapshotIndex
     from decube.store.dump_files import DumpPiece
     from decube.store.protocol import StoreDump
@@ -32,12 +33,13 @@ class ServerRole:
     """The operations that depend on the server's role.
 
     `restore` replaces the store's data, and is None if the store cannot do that. `check_role`
-    raises `NotLeader` if another server must restore.
+    raises `NotLeader` if another server must restore. `keys` is None for a store without a server.
     """
 
     restore: Restore | None = None
     check_role: CheckRole = any_role
     is_leader: Callable[[], bool] = lambda: True
+    keys: SnapshotKeys | None = None
 
 
 class DumpSource(Protocol):
@@ -54,12 +56,13 @@ class DumpSource(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotDependencies:
-    """The store, and the snapshots of a location. `ServerRole` has `restore` and `check_role`."""
+    """The store, and the snapshots of a location. `ServerRole` describes the next fields."""
 
     source: DumpSource
     index: SnapshotIndex
     restore: Restore | None = None
     check_role: CheckRole = any_role
+    keys: SnapshotKeys | None = None
     metrics: SnapshotMetrics = field(default_factory=SnapshotMetrics)
     clock: Clock = field(default_factory=SystemClock)
     ids: Ids = field(default_factory=RandomIds)

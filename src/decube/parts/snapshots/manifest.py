@@ -9,6 +9,7 @@ import msgspec
 
 from decube.archives.chunk_entry import ChunkEntry, Compression, Encryption
 from decube.archives.manifest import ManifestFormat
+from decube.keyring.row import KeyringIds
 from decube.model.names import shown
 
 FORMAT: Final = "decube-snapshot"
@@ -20,7 +21,10 @@ Kind = Literal["manual", "automatic"]
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """A manifest. `checksum` is the SHA-256 of the whole plain dump in hex."""
+    """A manifest. `checksum` is the SHA-256 of the whole plain dump in hex.
+
+    `keyring` says what decrypts the encrypted values in the dump; None if that is not known.
+    """
 
     format: Literal["decube-snapshot"] = FORMAT
     format_version: int = FORMAT_VERSION
@@ -39,6 +43,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     compression: Compression = "none"
     encryption: Encryption = "none"
     metadata: dict[str, str] = {}
+    keyring: KeyringIds | None = None
     chunks: tuple[ChunkEntry, ...] = ()
 
 

@@ -66,6 +66,7 @@ class SnapshotsPart(Part):
                 index=SnapshotIndex(location),
                 restore=role.restore,
                 check_role=role.check_role,
+                keys=role.keys,
                 metrics=SnapshotMetrics(metrics),
             ),
             SnapshotOptions(

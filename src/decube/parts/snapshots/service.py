@@ -71,7 +71,11 @@ class Snapshots:
         self._ids = dependencies.ids
         self._check_role = dependencies.check_role
         self._creation = Creation(
-            dependencies.source, dependencies.index, options.form, options.tool_version
+            dependencies.source,
+            dependencies.index,
+            options.form,
+            options.tool_version,
+            dependencies.keys,
         )
         self._activities = Activities()
         self._whole_reads = WholeReads(dependencies, self._activities, options.identity_file)
@@ -210,7 +214,7 @@ class Snapshots:
         """Replace the store's data by a snapshot; return the new revision.
 
         Raises `NotFound`, `Invalid` for a store without this operation, `Conflict` during another
-        restore, `Denied` without the key, `NotLeader` on a standby, and `Damaged`. Nothing has
+        restore, `Denied` without a key, `NotLeader` on a standby, and `Damaged`. Nothing has
         changed after an error.
         """
         # First: a standby has another location, where the primary's snapshot does not exist.

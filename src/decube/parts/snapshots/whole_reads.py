@@ -9,13 +9,16 @@ import asyncio
 import contextlib
 from collections import Counter
 from contextlib import aclosing, asynccontextmanager, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 import structlog
 
 from decube.archives.encryption import DecryptionKeys
-from decube.kit.errors import Corrupt, Damaged, DecubeError, Exhausted, Invalid, NotFound
+from decube.keyring.keys import SecretMissing
+from decube.kit.errors import Corrupt, Damaged, DecubeError, Denied, Exhausted, Invalid, NotFound
 from decube.parts.snapshots.activity import Activity
 from decube.parts.snapshots.reader import SnapshotReader
 from decube.parts.snapshots.tar_archive import pack
@@ -46,6 +49,7 @@ class WholeReads:
     ) -> None:
         self._index = dependencies.index
         self._restore = dependencies.restore
+        self._keys = dependencies.keys
         self._metrics = dependencies.metrics
         self._clock = dependencies.clock
         self._activities = activities
@@ -58,7 +62,7 @@ class WholeReads:
         return self._packing[snapshot_id] > 0
 
     async def verify(self, manifest: Manifest) -> SnapshotVerification:
-        """Check every hash. Raises `Exhausted`."""
+        """Check every hash, and that this server has the secret. Raises `Exhausted`."""
         async with self._reading(manifest) as reader:
             with self._checking(manifest) as activity:
                 verified = await verify(manifest, reader, activity.advance)
@@ -66,7 +70,14 @@ class WholeReads:
                     activity.fail(verified.wrong)
                 else:
                     self._activities.read_whole(manifest.id)
-                return verified.result
+            if verified.wrong is None and self._keys is not None:
+                try:
+                    await self._keys.check(manifest.id, manifest.keyring, reader.content)
+                except SecretMissing as error:
+                    return msgspec.structs.replace(verified.result, secret_error=error.message)
+                except Denied:
+                    pass  # without the snapshot's own key, as `image_checked` says
+            return verified.result
 
     async def restore(self, manifest: Manifest, *, check_hashes: bool) -> Revision:
         """Put a snapshot back in place; see `Snapshots.restore`."""
@@ -81,13 +92,14 @@ class WholeReads:
         activity = self._begin(manifest, "restoring")
         try:
             with activity:
-                async with (
-                    self._reading(manifest) as reader,
-                    reader.pieces(
+                async with self._reading(manifest) as reader:
+                    if (keys := self._keys) is not None:
+                        dump = partial(reader.content, check_hashes=check_hashes)
+                        keys.expect(await keys.check(manifest.id, manifest.keyring, dump))
+                    async with reader.pieces(
                         check_hashes=check_hashes, on_progress=activity.advance
-                    ) as pieces,
-                ):
-                    revision = await _install(self._restore, manifest, pieces)
+                    ) as pieces:
+                        revision = await _install(self._restore, manifest, pieces)
         except CancelledTooLate as late:
             self._record_restore(activity, manifest, late.result, checked=check_hashes)
             raise

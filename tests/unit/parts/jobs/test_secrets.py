@@ -1,12 +1,15 @@
-"""Secrets of jobs are encrypted with keys from a file."""
+"""Secrets of jobs are encrypted with keys of the keyring."""
 
 from __future__ import annotations
 
+import shutil
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.keyring import keyring_of
 from tests.support.stores import embedded
 
+from decube.keyring.sources import SECRET_FILE
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Corrupt, Invalid
 from decube.kit.ids import RandomIds
@@ -54,15 +57,7 @@ def file(tmp_path: Path) -> Path:
 
 
 def secrets_on(store: Store, file: Path) -> Secrets:
-    return Secrets(store, SecretKeys(file), UnreadableRows())
-
-
-def mode_of(file: Path) -> int:
-    return file.stat().st_mode & 0o777
-
-
-def read(file: Path) -> str:
-    return file.read_text()
+    return Secrets(store, SecretKeys(keyring_of(store, file.parent)), UnreadableRows())
 
 
 def write(file: Path, text: str) -> None:
@@ -92,7 +87,6 @@ async def stored_in(store: Store) -> bytes:
 
 async def test_values_are_encrypted_and_only_names_are_listed(store: Store, file: Path) -> None:
     secrets, job = secrets_on(store, file), await published(store)
-    assert mode_of(file) == 0o600
     await secrets.set(job, "KEY", "horse")
     await secrets.set(job, "OTHER", "battery")
     assert await secrets.names("hello") == ("KEY", "OTHER")
@@ -118,25 +112,23 @@ async def test_a_new_job_does_not_get_the_secrets_of_an_old_one(store: Store, fi
     assert await secrets.of_job("hello") == {}
 
 
-async def test_a_missing_key_is_named_with_its_file(
-    store: Store, file: Path, tmp_path: Path
-) -> None:
+async def test_a_missing_key_is_named(store: Store, file: Path, tmp_path: Path) -> None:
     secrets = secrets_on(store, file)
     await secrets.set(await published(store), "KEY", "horse")
-    sealed = secrets.seal({"password": "battery"})
+    sealed = await secrets.seal({"password": "battery"})
     assert secrets.open(sealed) == {"password": "battery"}
 
-    other = secrets_on(store, tmp_path / "other.key")
-    with pytest.raises(KeyMissing, match=r"KEY of job hello.*key [0-9a-f]{8}, .*other\.key"):
+    other = secrets_on(store, tmp_path / "other" / "jobs.key")
+    with pytest.raises(KeyMissing, match=r"KEY of job hello.*key [0-9a-f]{8}, "):
         await other.of_job("hello")
     with pytest.raises(KeyMissing, match="secret parameters of a run"):
         other.open(sealed)
+    with pytest.raises(KeyMissing, match="needs the cluster secret"):
+        await other.seal({"password": "battery"})
     # A copied file has an effect without a restart.
-    write(tmp_path / "other.key", read(file))
+    shutil.copy(tmp_path / SECRET_FILE, tmp_path / "other")
+    await other.refresh_keys()
     assert await other.of_job("hello") == {"KEY": "horse"}
-    remove(file)
-    with pytest.raises(KeyMissing, match="no such file"):
-        secrets.seal({"password": "battery"})
 
 
 async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
@@ -144,7 +136,7 @@ async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
     secrets = secrets_on(store, file)
     rotation = Rotation(store, secrets, UnreadableRows())
     await secrets.set(await published(store), "KEY", "horse")
-    sealed = secrets.seal({"password": "battery"})
+    sealed = await secrets.seal({"password": "battery"})
     schedule = ScheduleSpec(job="hello", cron="@daily", arguments=Arguments({}, sealed))
     await put(store, SCHEDULES, Schedule(ObjectMeta(name=Name("s")), schedule))
     run = RunSpec(job="hello", secret_arguments=sealed)
@@ -155,10 +147,13 @@ async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
     assert await rotation.run() == 0
 
     new = "n" * 40
-    write(file, f"{new}\n{read(file)}")
+    write(file, new)
     assert await rotation.run() == 5
     assert await rotation.run() == 0
-    write(file, new)
+    remove(file)
+    secrets = secrets_on(store, file)
+    await secrets.refresh_keys()
+    assert await Rotation(store, secrets, UnreadableRows()).run() == 0, "the new key stays first"
     assert await secrets.of_job("hello") == {"KEY": "horse"}
     for kind, name in ((RUNS, "1" * 19), (FINISHED, "2" * 19)):
         kept = await objects(store, kind).get("", name)
@@ -169,12 +164,12 @@ async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
     assert secrets.open(kept.spec.arguments.secret) == {"password": "battery"}
     write(file, "short")
     with pytest.raises(KeyMissing, match="at least 32 random characters"):
-        await secrets.of_job("hello")
+        await secrets.seal({"password": "battery"})
 
 
-def test_a_changed_text_is_refused(store: Store, file: Path) -> None:
+async def test_a_changed_text_is_refused(store: Store, file: Path) -> None:
     secrets = secrets_on(store, file)
-    sealed = secrets.seal({"password": "battery"})
+    sealed = await secrets.seal({"password": "battery"})
     with pytest.raises(Corrupt):
         secrets.open(sealed[:-8] + "AAAAAAA=")
 

@@ -66,7 +66,7 @@ class Registrations:
     async def add(self, executor_id: str, address: str, token: str) -> None:
         """Register an executor, again if it is known. Raises `Invalid` and `KeyMissing`."""
         name = name_of(executor_id)
-        spec = RegistrationSpec(address, self._secrets.seal({_TOKEN: token}))
+        spec = RegistrationSpec(address, await self._secrets.seal({_TOKEN: token}))
         try:
             await self._objects.create(OctaviusExecutor(ObjectMeta(name=name), spec))
         except AlreadyExists:

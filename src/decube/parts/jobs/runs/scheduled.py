@@ -43,7 +43,7 @@ class RunsForSchedules:
         # Without defaults: each run gets those that the job has then.
         plain = {name: value for name, value in given.items() if name not in secret}
         hidden = {name: value for name, value in given.items() if name in secret}
-        return Arguments(plain, self._catalogue.seal(hidden))
+        return Arguments(plain, await self._catalogue.seal(hidden))
 
     async def queue(self, user: User, run: ScheduledRun, *, companions: Companions) -> None:
         """Queue a run in one transaction with `companions`."""

@@ -142,7 +142,7 @@ class Runs:
             job=request.job,
             task=_task(job),
             arguments=dict(arguments.plain),
-            secret_arguments=self._catalogue.seal(secret) if secret else "",
+            secret_arguments=await self._catalogue.seal(secret),
             secret_names=(*(one.name for one in job.spec.env_vars.secrets), *secret),
             user=user.name,
             priority=priority,

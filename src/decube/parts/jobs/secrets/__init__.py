@@ -1,1 +1,1 @@
-"""Secrets of jobs: encrypted in the store, with keys from a file."""
+"""Secrets of jobs: encrypted in the store, with keys of the keyring."""

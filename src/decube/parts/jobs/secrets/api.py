@@ -183,7 +183,7 @@ SECRET_ROUTES: Final = Description(
             method="post",
             path=ROTATION_PATH,
             name="encryptJobSecretsAgain",
-            summary="Encrypt all secrets again, with the first key of the server's key file",
+            summary="Encrypt all secrets again, with the current key of jobs",
             answers=json_of(EncryptedAgain),
             errors=STORE_ERRORS,
         ),

@@ -43,6 +43,7 @@ class Rotation:
 
     async def run(self) -> int:
         """Return the number of changed objects. Raises `KeyMissing` for an unknown key."""
+        await self._secrets.refresh_keys()
         # A run that ends in between is among the finished ones then.
         return (
             await self._renew(JOB_SECRETS, self._of_job)

@@ -50,11 +50,15 @@ class Secrets:
         ids: Ids = _IDS,
     ) -> None:
         self._keys = keys
+        self.refresh_keys = keys.refresh
         self._objects = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
 
-    def seal(self, values: Mapping[str, str]) -> str:
+    async def seal(self, values: Mapping[str, str]) -> str:
         """Encrypt the secret parameters of a run; "" without any. Raises `KeyMissing`."""
-        return self._keys.encrypt(msgspec.json.encode(values), _OF_RUN, "") if values else ""
+        if not values:
+            return ""
+        await self._keys.ensure_stored()
+        return self._keys.encrypt(msgspec.json.encode(values), _OF_RUN, "")
 
     def open(self, text: str) -> dict[str, str]:
         """Return what `seal` encrypted. Raises `KeyMissing` and `Corrupt`."""
@@ -87,6 +91,7 @@ class Secrets:
                 f"the value must have 1 to {VALUE_BYTES_MAX} bytes, and no zero byte",
                 field="value",
             )
+        await self._keys.ensure_stored()
         text = self._keys.encrypt(value.encode(), _OF_JOB, _owner(name, secret))
         created = JobSecrets(ObjectMeta(name=Name(name)), JobSecretsSpec({secret: text}))
         try:
@@ -105,7 +110,9 @@ class Secrets:
 
     def renewed(self, text: str) -> str:
         """Return what `seal` encrypted, encrypted with the first key. Raises like `open`."""
-        return text if not text or self._keys.is_current(text) else self.seal(self.open(text))
+        if not text or self._keys.is_current(text):
+            return text
+        return self._keys.encrypt(self._keys.decrypt(text, _OF_RUN, ""), _OF_RUN, "")
 
     def renewed_values(self, job: str, values: Mapping[str, str]) -> dict[str, str]:
         """Return the stored secrets of a job, encrypted with the first key. Raises like `open`."""

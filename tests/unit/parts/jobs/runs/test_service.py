@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import pytest
 from msgspec.structs import replace
 from tests.support.jobs import FakeExecutor, dispatching
+from tests.support.keyring import keyring_of
 from tests.support.stores import embedded
 
 from decube.access.users import OWNER
@@ -52,7 +53,7 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
     unreadable = UnreadableRows()
     async with embedded() as store:
         jobs = Jobs(store, unreadable)
-        secrets = Secrets(store, SecretKeys(tmp_path / "key"), unreadable)
+        secrets = Secrets(store, SecretKeys(keyring_of(store, tmp_path)), unreadable)
         catalogue = Catalogue(jobs, secrets)
         runs = Runs(store, RunRows(store, unreadable), catalogue, SystemClock())
         yield Server(store, jobs, secrets, runs, Environments(catalogue))

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 from tests.support.jobs import FakeExecutor, dispatching
+from tests.support.keyring import keyring_of
 from tests.support.stores import embedded
 from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 
@@ -64,7 +65,9 @@ async def product(tmp_path: Path) -> AsyncIterator[Product]:
             notify=(Notification("webhook", to="https://a.test"),),
         )
         await jobs.create("backup", spec, {})
-        catalogue = Catalogue(jobs, Secrets(store, SecretKeys(tmp_path / "key"), unreadable))
+        catalogue = Catalogue(
+            jobs, Secrets(store, SecretKeys(keyring_of(store, tmp_path)), unreadable)
+        )
         runs = Runs(store, rows, catalogue, SystemClock())
         for_schedules = RunsForSchedules(runs, catalogue, dispatcher)
         starter = Starter(scene.objects, for_schedules)

@@ -1,0 +1,200 @@
+"""The cluster secret in a restore without a server.
+
+It comes from `--secret-file`, from the variables of the settings, or from the old data directory if
+the snapshots or the log are still in it. A new data directory gets the secret or the key files that
+its data needs, so that a server starts on it without further steps.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.config.load import load
+from decube.config.settings import Settings
+from decube.keyring import row as rows
+from decube.keyring import sources
+from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing, key_id
+from decube.keyring.unlocking import (
+    Unlocked,
+    Wording,
+    find_secret,
+    keys_missing,
+    keys_of_files,
+    unlock,
+    unreadable,
+)
+from decube.keyring.values import discard, read_dump, values_in_store
+from decube.kit.durable_files import replace_file, sync_directory
+from decube.kit.encryption import SECRET_BYTES_MIN
+from decube.kit.errors import Invalid, Unavailable, system_reason
+from decube.store.types import Delete, KeyRange, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractAsyncContextManager
+
+    from decube.cli.snapshots.restore import Offline
+    from decube.keyring.values import EncryptedValue
+    from decube.parts.snapshots.manifest import Manifest
+    from decube.parts.snapshots.offline import OpenSnapshot
+    from decube.store.protocol import Store
+
+_KEY_FILES: Final = (sources.SECRET_FILE, sources.IDENTITY_FILE, sources.JOBS_FILE)
+
+
+class RestoreSecret:
+    """The secrets that one restore was given. Its checks raise `SecretMissing`."""
+
+    def __init__(self, offline: Offline) -> None:
+        """Read the files. Raises `Invalid`."""
+        self._lost_ids = frozenset(offline.lost_secret.split(",")) - {""}
+        self._identities: list[str] = []
+        self._groups = [_secrets_of_environment()]
+        self._supplied = self._read([*offline.secret_file, *_files_next_to(offline)])
+
+    def check_manifest(self, manifest: Manifest) -> None:
+        """Check the secret that a manifest names, if it names one."""
+        needed = manifest.keyring.secret_id if manifest.keyring else ""
+        if needed and needed not in self._lost_ids:
+            find_secret(needed, self._supplied, _wording(manifest))
+
+    async def check_snapshot(
+        self, manifest: Manifest, opened: Callable[[], AbstractAsyncContextManager[OpenSnapshot]]
+    ) -> None:
+        """Check a snapshot by its manifest, or by its dump if the manifest names no keyring."""
+        self.check_manifest(manifest)
+        if manifest.keyring is None:
+            async with opened() as snapshot:
+                row, values = await read_dump(snapshot.dump)
+            self._plan(row, values, _wording(manifest))
+
+    async def finish_endpoint(self, store: Store) -> dict[str, Any]:
+        """Remove the lost values from an etcd that was filled from a checked snapshot."""
+        return (await self._finish(store, _wording(None)))[1] if self._lost_ids else {}
+
+    async def finish_directory(self, manifest: Manifest, directory: Path) -> dict[str, Any]:
+        """Check the store in a new data directory, and add the files that it needs."""
+        from decube.daemon.store import open_embedded
+
+        store = await open_embedded(Settings(), directory)
+        try:
+            unlocked, result = await self._finish(store, _wording(manifest))
+        finally:
+            await store.close()
+        try:
+            if unlocked.secret or self._lost_ids:
+                sources.write_secrets(directory / sources.SECRET_FILE, self._with(unlocked.secret))
+            if not unlocked.secret:
+                _write_key_files(directory, unlocked.keys)
+        except OSError as error:
+            raise Unavailable(f"cannot write to {directory}: {system_reason(error)}") from error
+        return result
+
+    def _with(self, secret: str) -> tuple[str, ...]:
+        """Return the secrets for a new directory: after a rotation, the newer ones stay first."""
+        if not secret:
+            return self._groups[0] or (sources.new_secret(),)
+        return next((group for group in self._groups if secret in group), (secret,))
+
+    async def _finish(self, store: Store, wording: Wording) -> tuple[Unlocked, dict[str, Any]]:
+        row = await rows.read_row(store)
+        values = [] if row and not self._lost_ids else await values_in_store(store)
+        unlocked, lost = self._plan(row.value if row else None, values, wording)
+        await discard(store, store.txn, lost)
+        if row and not unlocked.secret:
+            await store.txn(Txn(success=(Delete(KeyRange(rows.KEY)),)))
+        return unlocked, {"lost_values": [value.title for value in lost]} if self._lost_ids else {}
+
+    def _plan(
+        self, row: bytes | None, values: list[EncryptedValue], wording: Wording
+    ) -> tuple[Unlocked, list[EncryptedValue]]:
+        """Return the keys that the data needs, and the values that the operator gave up."""
+        is_lost = False
+        try:
+            unlocked = unlock(row, self._supplied, wording)
+        except SecretMissing as error:
+            if error.needed not in self._lost_ids:
+                raise
+            unlocked, is_lost = Unlocked(), True
+        if not unlocked.secret:
+            unlocked = Unlocked(self._used_keys({value.key_id for value in values}))
+        missing = unreadable(values, unlocked.keys)
+        lost = [value for value in missing if is_lost or value.key_id in self._lost_ids]
+        if row is None and len(lost) < len(missing):
+            raise keys_missing([v for v in missing if v.key_id not in self._lost_ids], wording)
+        return unlocked, lost
+
+    def _used_keys(self, used_ids: set[str]) -> Keys:
+        """Return the keys that values use. An identity secret also counts by its file's name."""
+        keys = keys_of_files(self._supplied, used_ids)
+        used = [key for key in keys.kubernetes if key_id(key, KUBERNETES) in used_ids]
+        jobs = [key for key in keys.jobs if key_id(key, JOBS) in used_ids]
+        return Keys(tuple(used or self._identities[:1]), tuple(jobs))
+
+    def _read(self, files: list[Path]) -> sources.Supplied:
+        """Read each file as every kind of secret: only the data can tell which one it is."""
+        identities: dict[str, str] = {}
+        for file in files:
+            content = sources.read_file(file.expanduser())  # once: it can be a pipe
+            self._groups.append(sources.lines_of(content, file))
+            with suppress(Invalid):
+                key, identities[key] = sources.identity_of(content, file)
+                if file.name.startswith(Path(sources.IDENTITY_FILE).name):
+                    self._identities.append(key)
+        lines = tuple(line for group in self._groups for line in group)
+        keys = Keys(
+            tuple(identities), tuple(key for key in lines if len(key.encode()) >= SECRET_BYTES_MIN)
+        )
+        derived = tuple(map(sources.derived_secret, (*keys.kubernetes, *keys.jobs)))
+        return sources.Supplied(lines, derived, keys, identities)
+
+
+def _secrets_of_environment() -> tuple[str, ...]:
+    """Return the secrets that a server would take from this environment."""
+    names = (
+        "DECUBE_CLUSTER_SECRET",
+        "DECUBE_CLUSTER_SECRET_FILE",
+        "DECUBE_CLUSTER_PREVIOUS_SECRET",
+    )
+    environment = {name: os.environ[name] for name in names if name in os.environ}
+    return sources.configured_secrets(load(file=None, environment=environment).settings.cluster)
+
+
+def _files_next_to(offline: Offline) -> Iterator[Path]:
+    """Return the key files of the old data directory, if the snapshots or the log are in it."""
+    directories = [offline.log_dir.expanduser()] if offline.log_dir else []
+    if "://" not in offline.from_place:
+        # DATA, DATA/snapshots, or one snapshot below either.
+        place = Path(offline.from_place).expanduser().absolute()
+        directories += [
+            each
+            for each in (place, *place.parents[:2])
+            if os.path.isdir(each / "snapshots")  # noqa: PTH112 - never raises
+        ]
+    files = (directory / name for directory in directories for name in _KEY_FILES)
+    return (file for file in files if os.access(file, os.R_OK) and file.stat().st_size)
+
+
+def _write_key_files(directory: Path, keys: Keys) -> None:
+    """Write the keys where a server imports them. Raises `OSError`."""
+    for number, key in enumerate(keys.kubernetes, start=1):
+        file = directory / (sources.IDENTITY_FILE + (f".{number}" if number > 1 else ""))
+        file.parent.mkdir(mode=0o700, exist_ok=True)
+        replace_file(file, f"{key}\n".encode())
+        sync_directory(file.parent)
+    if keys.jobs:
+        replace_file(directory / sources.JOBS_FILE, "\n".join((*keys.jobs, "")).encode())
+    sync_directory(directory)
+
+
+def _wording(manifest: Manifest | None) -> Wording:
+    return Wording(
+        subject=f"snapshot {manifest.id}" if manifest else "the snapshot",
+        supply_secret=f"give it with --secret-file or DECUBE_CLUSTER_SECRET: it is "
+        f"{sources.SECRET_FILE} in the old data directory, or the setting cluster.secret",
+        supply_key="give each file of the old data directory with --secret-file",
+        command="decube snapshots restore ...",
+    )

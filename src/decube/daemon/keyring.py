@@ -1,0 +1,222 @@
+"""Opens the keyring when a server starts, and keeps it current while the server runs.
+
+A server whose secret does not fit the store does not start. One that is already running becomes
+unhealthy instead, and recovers when the secret is copied to its file: stopping would take a member
+of an etcd cluster with it. A standby that never had a fitting secret stops, because it could not
+take over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from decube.keyring import row as rows
+from decube.keyring.keys import SecretMissing
+from decube.keyring.service import Keyring, KeyringOptions
+from decube.keyring.sources import Sources
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Closed, DecubeError, Exhausted, Invalid, system_reason
+from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.model.server_secrets import SIGNING_KEYS_PREFIX
+from decube.store.types import Delete, KeyRange, Revision, Txn, WatchRequest
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+    from pathlib import Path
+
+    from decube.config.settings import Settings
+    from decube.daemon.backend import Backend
+    from decube.daemon.facts import NodeFacts
+    from decube.store.types import TxnResult
+
+_INTERVAL_S: Final = 1.0
+_STANDBY_TRIES: Final = 50
+_STANDBY_PAUSE_S: Final = 0.1
+_LOCATION_S_MAX: Final = 5.0
+_OTHER_USERS: Final = 0o007
+_CLOCK: Final = SystemClock()
+_log = structlog.get_logger("decube.keyring")
+
+
+async def open_keyring(facts: NodeFacts, backend: Backend, data_directory: Path) -> ServerKeyring:
+    """Unlock the keyring, and tie health and promotions to it. Raises like `ServerKeyring.open`."""
+    opened = ServerKeyring(facts.settings, backend, data_directory)
+    await opened.open()
+    facts.keyring_problem = opened.problem
+    if backend.replication is not None:
+        backend.replication.promoting = opened.promoting
+    return opened
+
+
+class ServerKeyring:
+    """The keyring of a server, with its life cycle."""
+
+    def __init__(self, settings: Settings, backend: Backend, data_directory: Path) -> None:
+        self._settings = settings
+        self._backend = backend
+        self._sources = Sources(settings, data_directory)
+        self._problem = ""
+        options = KeyringOptions(
+            needs_identity=settings.orchestrator.enabled,
+            is_shared=settings.store.backend != "embedded",
+            is_standby=backend.is_standby,
+            lost_ids=frozenset(settings.cluster.lost_secret),
+            # Until then, every client of the etcd port could write such keys.
+            with_first_identity=(Delete(KeyRange.prefix(SIGNING_KEYS_PREFIX)),),
+        )
+        self.keyring = Keyring(backend.own, self._write, self._sources, options)
+
+    def problem(self) -> str:
+        """Return why this server's secret does not fit the store, or ""."""
+        return self._problem
+
+    async def open(self) -> None:
+        """Unlock the keyring. Raises `StartFailure`, `Invalid`, and what the store raises."""
+        self._check_files()
+        try:
+            if self._backend.is_standby():
+                await self._wait_for_primary()
+            else:
+                await self._check_snapshot_location()
+            await self.keyring.apply()
+        except SecretMissing as error:
+            raise _start_failure(error) from error
+        except Exhausted as error:
+            # A full store must start, so that space can be freed. `run` tries again.
+            self._report(error)
+        except Invalid as error:
+            if error.field != "orchestrator.secret_key_file":
+                raise
+            hint = "a file with one line of 32 or more random characters is a secret"
+            raise StartFailure(error.message, ExitCode.CERTIFICATE_UNUSABLE, hint=hint) from error
+
+    @asynccontextmanager
+    async def promoting(self) -> AsyncIterator[None]:
+        """Reject a promotion unless the secret fits, and store this server's keys after it."""
+        await self.keyring.apply()
+        yield
+        with suppress(DecubeError):  # `run` repeats and reports it
+            await self.keyring.apply()
+
+    async def run(self) -> None:
+        """Follow the row and the files until cancelled. Raises `StartFailure`."""
+        own = self._backend.own
+        while True:
+            try:
+                after = Revision((await own.status()).revision + 1)
+                request = WatchRequest(range=KeyRange(rows.KEY), start_revision=after)
+                async with own.watch(request) as batches:
+                    await self._refresh()
+                    await self._wait_for_change(asyncio.ensure_future(anext(batches, None)))
+            except Closed:
+                return
+            except StartFailure:
+                raise
+            except DecubeError:
+                # Also while a snapshot replaces the data. Other parts report a broken store.
+                await _CLOCK.sleep(_INTERVAL_S)
+
+    async def _wait_for_change(self, event: asyncio.Future[object]) -> None:
+        """Return at the next event of the row, or when a file has changed."""
+        try:
+            while not (await asyncio.wait([event], timeout=_INTERVAL_S))[0]:
+                if self._problem or self.keyring.has_news:
+                    return
+            event.result()
+        finally:
+            event.cancel()
+            await asyncio.gather(event, return_exceptions=True)
+
+    async def _refresh(self) -> None:
+        try:
+            await self.keyring.refresh()
+        except SecretMissing as error:
+            if self._backend.is_standby() and not self.keyring.stored:
+                raise _start_failure(error) from error
+            self._report(error)
+        except (Invalid, Exhausted) as error:
+            self._report(error)
+        else:
+            self._problem = ""
+        if self.keyring.has_other_identity:
+            raise StartFailure(
+                "the store has got another identity secret than this server started with",
+                ExitCode.SECRET_MISSING,
+                hint="start the server again: it then uses the CA of the store",
+            )
+
+    def _report(self, error: DecubeError) -> None:
+        problem = f"the keyring is not usable: {error.message}"
+        if problem != self._problem:
+            _log.error(problem, hint=error.details.get("hint"))
+        self._problem = problem
+
+    async def _write(self, request: Txn) -> TxnResult:
+        backend = self._backend
+        if backend.write_anyway is None or backend.is_standby():
+            return await backend.store.txn(request)
+        return await backend.write_anyway(request)
+
+    def _check_files(self) -> None:
+        sources = self._sources
+        try:
+            sources.create_jobs_file()
+        except OSError as error:
+            file = str(sources.jobs_file)
+            _log.error("cannot create the keys of jobs", file=file, error=system_reason(error))
+        if error_text := sources.read().jobs_error:
+            _log.error("jobs cannot store secrets", error=error_text)
+        for path in (sources.secret_file, sources.identity_file, sources.jobs_file):
+            with suppress(OSError):
+                if path.stat().st_mode & _OTHER_USERS:
+                    _log.warning("every user of this machine can read a secret", file=str(path))
+
+    async def _wait_for_primary(self) -> None:
+        """Give a standby's copy a moment to get the keyring, or the one of a rotation."""
+        for _ in range(_STANDBY_TRIES):
+            with suppress(SecretMissing):
+                await self.keyring.apply()
+                if self.keyring.keys.kubernetes or not self._settings.orchestrator.enabled:
+                    return
+            await _CLOCK.sleep(_STANDBY_PAUSE_S)
+
+    async def _check_snapshot_location(self) -> None:
+        """Do not found a new cluster on the snapshots of a lost one. Raises `SecretMissing`.
+
+        That happens when a restore fails and the server is started anyway. Its nodes could not
+        connect, and its scheduled snapshots would push the old ones out.
+        """
+        settings, supplied = self._settings, self._sources.read()
+        if not (settings.orchestrator.enabled and settings.snapshot.location):
+            return
+        if supplied.secrets or supplied.keys.kubernetes or await rows.read_row(self._backend.own):
+            return
+        secret_id = await self._secret_of_newest_snapshot()
+        if secret_id and secret_id not in settings.cluster.lost_secret:
+            location, file = settings.snapshot.location, self._sources.secret_file
+            raise SecretMissing(
+                f"this server has no cluster secret in {file}, but the newest snapshot in "
+                f"{location} is of a cluster with the secret {secret_id}",
+                needed=secret_id,
+                hint=f"restore it with `decube snapshots restore --from {location} --data-dir DIR "
+                f"--secret-file FILE`; `decube up --lost-secret {secret_id}` starts a new cluster",
+            )
+
+    async def _secret_of_newest_snapshot(self) -> str:
+        from decube.parts.snapshots.index import SnapshotIndex  # noqa: PLC0415 - rarely needed
+        from decube.parts.snapshots.opening import open_settings  # noqa: PLC0415
+
+        with suppress(DecubeError, TimeoutError):  # a location that is down does not stop a server
+            async with asyncio.timeout(_LOCATION_S_MAX):
+                location, _ = open_settings(self._settings.snapshot, self._sources.data_directory)
+                manifest = (await SnapshotIndex(location).newest()).manifest
+                return manifest.keyring.secret_id if manifest and manifest.keyring else ""
+        return ""
+
+
+def _start_failure(error: SecretMissing) -> StartFailure:
+    return StartFailure(error.message, ExitCode.SECRET_MISSING, hint=error.hint)

@@ -1,0 +1,59 @@
+"""The keys that encrypt values in the store, and the error for one that is missing."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from decube.kit.encryption import Encryption
+from decube.kit.errors import Denied
+
+KUBERNETES: Final = "kubernetes"
+JOBS: Final = "decube.jobs"
+"""The purposes of `Encryption`. They are part of every stored value."""
+
+
+class SecretMissing(Denied):
+    """Data needs a cluster secret or a key that was not supplied.
+
+    `needed` is the id that `--lost-secret` takes to continue without it.
+    """
+
+    def __init__(self, message: str, *, needed: str, hint: str) -> None:
+        super().__init__(message, reason="secret_missing", needed=needed, hint=hint)
+        self.needed = needed
+        self.hint = hint
+
+
+class Keys(msgspec.Struct, frozen=True):
+    """Keys by purpose. The first one of each encrypts, and all decrypt.
+
+    The first one of `kubernetes` is also the orchestrator's identity secret: its CA and the key of
+    service account tokens are derived from it.
+    """
+
+    kubernetes: tuple[str, ...] = ()
+    jobs: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"Keys({', '.join(self.ids())})"
+
+    def __bool__(self) -> bool:
+        return bool(self.kubernetes or self.jobs)
+
+    def merged(self, other: Keys) -> Keys:
+        """Return these keys, followed by those that only `other` has."""
+        return Keys(
+            tuple(dict.fromkeys((*self.kubernetes, *other.kubernetes))),
+            tuple(dict.fromkeys((*self.jobs, *other.jobs))),
+        )
+
+    def ids(self) -> tuple[str, ...]:
+        """Return the ids by which encrypted values name these keys."""
+        return (*Encryption(self.kubernetes, KUBERNETES).ids, *Encryption(self.jobs, JOBS).ids)
+
+
+def key_id(key: str, purpose: str) -> str:
+    """Return the id by which encrypted values name a key."""
+    return Encryption((key,), purpose).ids[0]

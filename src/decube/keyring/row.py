@@ -1,0 +1,93 @@
+"""The row `/decube/keyring`: the keys of a cluster, encrypted by its secret.
+
+    {"secret_id":"5f0c1d2e","key_ids":["9a41c7b0","03d2e6f1"],"keys":"BASE64"}
+
+The ids are not secret. They let an error name what is missing, and a snapshot's manifest what a
+restore needs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.keyring.keys import Keys
+from decube.kit.encryption import SECRET_BYTES_MIN, Encryption
+from decube.kit.errors import Corrupt
+from decube.store.types import LATEST, KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from decube.store.protocol import Store
+    from decube.store.types import KeyValue, Revision
+
+KEY: Final = b"/decube/keyring"
+_PURPOSE: Final = "decube.keyring"
+_FIELD: Final = "keys"
+
+
+class KeyringIds(msgspec.Struct, frozen=True):
+    """The ids of a keyring's secret and keys. Both are empty for a store without a keyring."""
+
+    secret_id: str = ""
+    key_ids: tuple[str, ...] = ()
+
+
+class Row(msgspec.Struct, frozen=True):
+    """A keyring as it is stored."""
+
+    secret_id: str
+    key_ids: tuple[str, ...]
+    keys: str
+
+    def decrypt(self, secret: str) -> Keys:
+        """Return the keys, given the secret with `secret_id`. Raises `Corrupt`."""
+        return msgspec.json.decode(_encryption(secret).decrypt(self.keys, _FIELD, KEY), type=Keys)
+
+
+def encode(keys: Keys, secret: str) -> bytes:
+    """Return the value of the row."""
+    encrypted = _encryption(secret).encrypt(msgspec.json.encode(keys), _FIELD, KEY)
+    return msgspec.json.encode(Row(secret_id(secret), keys.ids(), encrypted))
+
+
+def decode(value: bytes) -> Row:
+    """Parse the value of the row. Raises `Corrupt`."""
+    try:
+        return msgspec.json.decode(value, type=Row)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise Corrupt("it is not a keyring") from error
+
+
+def ids_of(value: bytes | None) -> KeyringIds | None:
+    """Return the ids in the value of the row; None if it is damaged."""
+    try:
+        row = None if value is None else decode(value)
+    except Corrupt:
+        return None
+    return KeyringIds() if row is None else KeyringIds(row.secret_id, row.key_ids)
+
+
+async def read_row(
+    store: Store, *, serializable: bool = False, revision: Revision = LATEST
+) -> KeyValue | None:
+    """Return the row, if the store has one."""
+    request = RangeRequest(range=KeyRange(KEY), serializable=serializable, revision=revision)
+    found = await store.range(request)
+    return found.kvs[0] if found.kvs else None
+
+
+def secret_id(secret: str) -> str:
+    """Return the id of a cluster secret."""
+    return _encryption(secret).ids[0]
+
+
+@lru_cache(maxsize=64)
+def _encryption(secret: str) -> Encryption:
+    content = secret.encode(errors="surrogateescape")
+    if len(content) < SECRET_BYTES_MIN:
+        # `cluster.secret` has no minimum length, so guessing a short one must be expensive.
+        content = hashlib.scrypt(content, salt=_PURPOSE.encode(), n=1 << 14, r=8, p=1)
+    return Encryption((content,), _PURPOSE)

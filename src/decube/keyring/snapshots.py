@@ -1,0 +1,104 @@
+"""Checks snapshots against the keyring of a running server, and keeps its keys in a restore.
+
+A restore in place keeps the server's keys and adds those of the snapshot. So every snapshot of the
+same store fits, also one from before a rotation or from before the keyring, and certificates stay
+valid. A snapshot of another store needs that store's secret.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, suppress
+from typing import TYPE_CHECKING
+
+from decube.keyring import row as rows
+from decube.keyring.keys import Keys
+from decube.keyring.sources import IDENTITY_FILE
+from decube.keyring.unlocking import (
+    Wording,
+    find_secret,
+    keys_missing,
+    keys_of_files,
+    unlock,
+    unreadable,
+)
+from decube.keyring.values import read_dump
+from decube.kit.errors import Compacted, DecubeError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+
+    from decube.keyring.service import Keyring
+    from decube.store.dump_files import DumpPiece
+    from decube.store.types import Revision
+
+    Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]
+    OpenDump = Callable[[], AsyncGenerator[bytes, None]]
+
+
+class SnapshotKeys:
+    """What the snapshots of a server need from its keyring."""
+
+    def __init__(self, keyring: Keyring) -> None:
+        self._keyring = keyring
+        self.expect = keyring.expect
+
+    async def ids_at(self, revision: Revision) -> rows.KeyringIds | None:
+        """Return the ids of the store's keyring at a revision; None if they are not known."""
+        is_standby = self._keyring.options.is_standby()
+        try:
+            row = await rows.read_row(self._keyring.own, serializable=is_standby, revision=revision)
+        except Compacted:
+            return None
+        return rows.ids_of(row.value if row else None)
+
+    async def check(self, name: str, ids: rows.KeyringIds | None, open_dump: OpenDump) -> Keys:
+        """Return the keys that a snapshot adds to this server's. Raises `SecretMissing`.
+
+        The dump is read only if the `ids` of its manifest are unknown, or name other keys.
+        """
+        keyring = self._keyring
+        if ids is not None and set(ids.key_ids) <= set(keyring.stored.ids()):
+            return Keys()
+        supplied, wording = keyring.sources.read(), self._wording(name)
+        if ids is not None:
+            find_secret(ids.secret_id, supplied, wording)
+        async with aclosing(open_dump()) as pieces:
+            contents = await read_dump(pieces)
+        ids = rows.ids_of(contents.row)
+        is_known = ids is not None and set(ids.key_ids) <= set(keyring.stored.ids())
+        keys = Keys() if is_known else unlock(contents.row, supplied, wording).keys
+        keys = keys.merged(keys_of_files(supplied, {value.key_id for value in contents.values}))
+        missing = unreadable(contents.values, keyring.stored.merged(keys))
+        if missing and contents.row is None:
+            raise keys_missing(missing, wording)
+        return keys
+
+    def around(self, restore: Restore) -> Restore:
+        """Return a restore that keeps the keys of this server."""
+
+        async def run(pieces: AsyncIterator[DumpPiece]) -> Revision:
+            try:
+                async with self._keyring.replacing_data():
+                    return await restore(pieces)
+            finally:
+                # After an error or a cancellation, the server's task repeats and reports it.
+                task = asyncio.current_task()
+                if task is None or not task.cancelling():
+                    with suppress(DecubeError):
+                        await self._keyring.apply()
+
+        return run
+
+    def _wording(self, name: str) -> Wording:
+        sources = self._keyring.sources
+        where = f"add it as a further line to {sources.origin}"
+        if sources.origin != str(sources.secret_file):
+            where = "set it as cluster.previous_secret"
+        return Wording(
+            subject=f"snapshot {name}",
+            supply_secret=f"{where}, or restore into a new data directory with --secret-file",
+            supply_key=f"copy the file to {sources.data_directory}: an identity secret as "
+            f"{IDENTITY_FILE}.2, keys of jobs as more lines",
+            command="decube snapshots restore --from LOCATION --data-dir NEW",
+        )

@@ -1,0 +1,234 @@
+"""Reads what an operator supplies: the cluster secret, and key files to import.
+
+    cluster.secret, cluster.secret_file   the cluster secret; without both:
+    DATA/cluster-secret.key               one secret on each line, the current one first
+    DATA/kubernetes/secret.key            the identity secret, or `orchestrator.secret_key_file`
+    DATA/kubernetes/secret.key.NAME       those of other servers, which only decrypt
+    DATA/jobs.key                         the keys of jobs, or `jobs.secret_key_file`
+
+Without a configured secret, the first one is derived from a key file if there is one. So servers
+that share key files also share their cluster secret.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from decube.keyring.keys import Keys
+from decube.kit.durable_files import PARTIAL, create_file, replace_file, sync_directory
+from decube.kit.encryption import SECRET_BYTES_MIN
+from decube.kit.errors import Invalid, system_reason
+from decube.kit.ids import RandomIds
+from decube.kit.text_files import decode
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.config.sections.cluster import ClusterSettings
+    from decube.config.settings import Settings
+
+SECRET_FILE: Final = "cluster-secret.key"  # noqa: S105 - a name
+IDENTITY_FILE: Final = "kubernetes/secret.key"
+JOBS_FILE: Final = "jobs.key"
+
+_FILE_BYTES_MAX: Final = 64 << 10
+_HEADER: Final = (
+    "# The cluster secret. Keep a copy: restores and other servers of this store need it.\n"
+    "# The first line is the current secret; the others are still accepted.\n"
+)
+_IDS: Final = RandomIds()
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Supplied:
+    """The secrets and keys that were supplied.
+
+    `secrets` has the current cluster secret first; `others` are also tried. `literal` has, for an
+    identity secret from a file with a byte-order mark, the key that earlier versions read there.
+    `identity_error` and `jobs_error` say why a key file is unusable.
+    """
+
+    secrets: tuple[str, ...] = ()
+    others: tuple[str, ...] = ()
+    keys: Keys = field(default_factory=Keys)
+    literal: dict[str, str] = field(default_factory=dict)
+    identity_error: str = ""
+    jobs_error: str = ""
+
+
+class Sources:
+    """The settings and files of one server."""
+
+    def __init__(self, settings: Settings, data_directory: Path) -> None:
+        cluster = settings.cluster
+        self._cluster = cluster
+        self.data_directory = data_directory
+        self.is_configured = bool(cluster.secret or cluster.secret_file)
+        self.secret_file = _path(cluster.secret_file) or data_directory / SECRET_FILE
+        self.origin = "cluster.secret" if cluster.secret else str(self.secret_file)
+        self._identity_setting = _path(settings.orchestrator.secret_key_file)
+        self._jobs_setting = _path(settings.jobs.secret_key_file if settings.jobs.enabled else "")
+        self.identity_file = self._identity_setting or data_directory / IDENTITY_FILE
+        self.jobs_file = self._jobs_setting or data_directory / JOBS_FILE
+        self.names_key_file = bool(self._identity_setting or self._jobs_setting)
+
+    def stamp(self) -> tuple[object, ...]:
+        """Return a value that changes when one of the files does."""
+        files = (self.secret_file, self.jobs_file, *self._identity_files())
+        return tuple(map(_stamp, files))
+
+    def read(self) -> Supplied:
+        """Read all files. Raises `Invalid` for an unusable file with the cluster secret."""
+        if self.is_configured:
+            secrets, others = configured_secrets(self._cluster), ()
+        else:
+            secrets = read_lines(self.secret_file) if _exists(self.secret_file) else ()
+            others = (self._cluster.previous_secret,) if self._cluster.previous_secret else ()
+        identities: dict[str, str] = {}
+        jobs: tuple[str, ...] = ()
+        identity_error = jobs_error = ""
+        for file in self._identity_files():
+            try:
+                identities.update([read_identity(file)])
+            except Invalid as error:
+                identity_error = identity_error or f"orchestrator.secret_key_file: {error.message}"
+        try:
+            jobs = read_jobs_keys(self.jobs_file) if _exists(self.jobs_file) else ()
+        except Invalid as error:
+            jobs_error = f"the keys of jobs are unusable: {error.message}"
+        keys = Keys(tuple(identities), jobs)
+        if not self.is_configured:
+            # The file that a setting names is the one that servers share.
+            is_jobs_first = self._jobs_setting and not self._identity_setting
+            ordered = (*jobs, *identities) if is_jobs_first else (*identities, *jobs)
+            others = (*others, *map(derived_secret, ordered))
+        literal = {key: text for key, text in identities.items() if text != key}
+        return Supplied(secrets, others, keys, literal, identity_error, jobs_error)
+
+    def create_jobs_file(self) -> None:
+        """Create the file that `jobs.secret_key_file` names, if it is missing. Raises `OSError`."""
+        if self._jobs_setting and not _exists(self._jobs_setting):
+            with suppress(FileExistsError):  # by another server
+                create_file(self._jobs_setting, f"{new_secret()}\n".encode())
+
+    def _identity_files(self) -> list[Path]:
+        default = self.data_directory / IDENTITY_FILE
+        found: list[Path] = []
+        with suppress(OSError):
+            named = default.parent.glob(f"{default.name}*")
+            found = sorted(file for file in named if file.suffix != PARTIAL)
+        return [self._identity_setting, *found] if self._identity_setting else found
+
+
+def configured_secrets(cluster: ClusterSettings) -> tuple[str, ...]:
+    """Return the secrets of the settings, the current one first. Raises `Invalid`."""
+    secrets: tuple[str, ...] = (cluster.secret,)
+    if file := _path(cluster.secret_file):
+        try:
+            secrets = read_lines(file)
+        except Invalid as error:
+            raise Invalid(
+                f"cluster.secret_file: {error.message}", field="cluster.secret_file"
+            ) from error
+    return tuple(secret for secret in (*secrets, cluster.previous_secret) if secret)
+
+
+def new_secret() -> str:
+    """Return a random cluster secret or key. It never starts like an option of a command."""
+    return hashlib.sha256(_IDS.token().encode()).hexdigest()
+
+
+def derived_secret(key: str) -> str:
+    """Return the cluster secret that belongs to the key of a key file."""
+    digest = hashlib.sha256(b"decube cluster secret " + key.encode()).digest()
+    return digest.hex()
+
+
+def write_secrets(file: Path, secrets: Sequence[str]) -> None:
+    """Replace a file with cluster secrets, durably. Raises `OSError`."""
+    lines = "".join(f"{secret}\n" for secret in dict.fromkeys(secrets))
+    replace_file(file, f"{_HEADER}{lines}".encode())
+    sync_directory(file.parent)
+
+
+def read_lines(file: Path) -> tuple[str, ...]:
+    """Return the secrets of a file that has one on each line. Raises `Invalid`."""
+    return lines_of(read_file(file), file)
+
+
+def lines_of(content: bytes, file: Path) -> tuple[str, ...]:
+    """Return the lines that are neither empty nor comments. Raises `Invalid` without any."""
+    lines = (line.strip() for line in _text(content, file).splitlines())
+    secrets = tuple(line for line in lines if line and not line.startswith("#"))
+    if not secrets:
+        raise Invalid(f"{file} has no secret: write it on the first line")
+    return secrets
+
+
+def read_jobs_keys(file: Path) -> tuple[str, ...]:
+    """Return the keys of jobs in a file. Raises `Invalid`."""
+    keys = read_lines(file)
+    if any(len(key.encode()) < SECRET_BYTES_MIN for key in keys):
+        raise Invalid(f"each key in {file} needs at least {SECRET_BYTES_MIN} random characters")
+    return keys
+
+
+def read_identity(file: Path) -> tuple[str, str]:
+    """Return the identity secret in a file; see `identity_of`. Raises `Invalid`."""
+    return identity_of(read_file(file), file)
+
+
+def identity_of(content: bytes, file: Path) -> tuple[str, str]:
+    """Return an identity secret, which is the whole text, and its literal reading as UTF-8.
+
+    The literal one keeps a byte-order mark, as earlier versions did. Raises `Invalid`.
+    """
+    key = literal = _normalized(_text(content, file))
+    with suppress(UnicodeDecodeError):
+        literal = _normalized(content.decode())
+    if len(key) < SECRET_BYTES_MIN:
+        raise Invalid(f"{file} needs at least {SECRET_BYTES_MIN} random characters")
+    return key, literal
+
+
+def read_file(file: Path) -> bytes:
+    """Return the content of a small file. Raises `Invalid`."""
+    try:
+        with file.open("rb") as opened:
+            content = opened.read(_FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise Invalid(f"cannot read {file}: {system_reason(error)}") from error
+    if len(content) > _FILE_BYTES_MAX:
+        raise Invalid(f"{file} is too large for a secret: it has more than {_FILE_BYTES_MAX} bytes")
+    return content
+
+
+def _text(content: bytes, file: Path) -> str:
+    try:
+        return decode(content)
+    except ValueError as error:
+        raise Invalid(f"cannot read {file}: {error}") from error
+
+
+def _normalized(text: str) -> str:
+    return text.replace("\r\n", "\n").replace("\r", "\n").strip()
+
+
+def _path(setting: str) -> Path | None:
+    return Path(setting).expanduser() if setting else None
+
+
+def _exists(file: Path) -> bool:
+    return _stamp(file) is not None
+
+
+def _stamp(file: Path) -> tuple[int, ...] | None:
+    try:
+        found = file.stat()
+    except OSError:
+        return None
+    return (found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns)

@@ -1,0 +1,170 @@
+"""Finds the encrypted values of a store or a dump, and removes those whose key is lost.
+
+`LOCATIONS` lists every place where a part stores a value that a key of the keyring encrypts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgspec
+
+from decube.keyring.keys import JOBS, KUBERNETES
+from decube.keyring.row import KEY
+from decube.kit.encryption import secret_id
+from decube.kit.errors import Damaged
+from decube.kit.escaping import escaped
+from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
+
+    from decube.store.protocol import Store
+    from decube.store.types import Operation, TxnResult
+
+    Write = Callable[[Txn], Awaitable[TxnResult]]
+
+_PAGE_BYTES: Final = 1 << 20
+
+
+class Location(NamedTuple):
+    """Rows with encrypted text at a JSON path, or with a map of such texts there.
+
+    With `is_essential`, a row is useless without it.
+    """
+
+    prefix: bytes
+    path: tuple[str, ...]
+    purpose: str
+    title: str
+    is_essential: bool = False
+
+
+_OF_RUN: Final = (("spec", "secret_arguments"), JOBS, "secret parameters of run")
+LOCATIONS: Final = (
+    Location(b"/decube/kubernetes/core/secrets/", ("encrypted",), KUBERNETES, "Secret", True),  # noqa: FBT003
+    Location(b"/decube/job-secrets/", ("spec", "values"), JOBS, "of job"),
+    Location(b"/decube/octavius-executors/", ("spec", "token"), JOBS, "Octavius executor", True),  # noqa: FBT003
+    Location(
+        b"/decube/schedules/",
+        ("spec", "arguments", "secret"),
+        JOBS,
+        "secret parameters of schedule",
+    ),
+    Location(b"/decube/runs/", *_OF_RUN),
+    Location(b"/decube/finished-runs/", *_OF_RUN),
+)
+_PREFIXES: Final = tuple(location.prefix for location in LOCATIONS)
+
+
+class EncryptedValue(NamedTuple):
+    """One encrypted value. `entry` is its name in a map, or ""."""
+
+    key: bytes
+    location: Location
+    entry: str
+    key_id: str
+
+    @property
+    def title(self) -> str:
+        """Its name for people, such as `Secret default/password`."""
+        entry = f"secret {self.entry} " if self.entry else ""
+        return (
+            f"{entry}{self.location.title} {escaped(self.key.removeprefix(self.location.prefix))}"
+        )
+
+
+class DumpContents(NamedTuple):
+    """The value of the keyring's row in a dump, and the encrypted values there."""
+
+    row: bytes | None
+    values: list[EncryptedValue]
+
+
+async def values_in_store(store: Store, *, serializable: bool = False) -> list[EncryptedValue]:
+    """Return all encrypted values of a store."""
+    values: list[EncryptedValue] = []
+    for location in LOCATIONS:
+        keys, limit = KeyRange.prefix(location.prefix), FIRST_PAGE_KEYS
+        while True:
+            request = RangeRequest(range=keys, limit=limit, serializable=serializable)
+            page = await store.range(request)
+            for row in page.kvs:
+                values += _values_in(location, row.key, row.value)
+            if not page.more:
+                break
+            keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
+            limit = next_page_keys(page.kvs, _PAGE_BYTES)
+            await asyncio.sleep(0)  # an embedded store responds without suspending
+    return values
+
+
+async def read_dump(pieces: AsyncIterable[bytes]) -> DumpContents:
+    """Return the keyring and the encrypted values of a dump. Raises `Damaged`."""
+    from decube import _native  # noqa: PLC0415 - a server on an external etcd does not load it
+
+    decoder = _native.DumpDecoder()
+    row: bytes | None = None
+    values: list[EncryptedValue] = []
+
+    def feed(piece: bytes) -> None:
+        nonlocal row
+        for item in decoder.feed(piece):
+            match item:
+                case ("put", (bytes(key), bytes(value), *_)) if key == KEY:
+                    row = value
+                case ("put", (bytes(key), bytes(value), *_)) if key.startswith(_PREFIXES):
+                    location = next(each for each in LOCATIONS if key.startswith(each.prefix))
+                    values.extend(_values_in(location, key, value))
+
+    try:
+        async for piece in pieces:
+            await asyncio.to_thread(feed, piece)
+        decoder.finish()
+    except _native.StoreError as error:
+        raise Damaged(f"the dump is damaged: {error.args[1]}") from None
+    return DumpContents(row, values)
+
+
+async def discard(store: Store, write: Write, values: Iterable[EncryptedValue]) -> None:
+    """Remove values from their rows. It can be interrupted and repeated."""
+    for key, group in groupby(values, key=lambda value: value.key):
+        of_row = list(group)
+        for row in (await store.range(RangeRequest(range=KeyRange(key)))).kvs:
+            await write(Txn(success=(_removal(row.value, of_row),)))
+
+
+def _removal(content: bytes, values: list[EncryptedValue]) -> Operation:
+    key, location = values[0].key, values[0].location
+    if location.is_essential:
+        return Delete(KeyRange(key))
+    document = msgspec.json.decode(content)
+    for value in values:
+        *path, name = (*location.path, value.entry) if value.entry else location.path
+        if isinstance(parent := _at(document, path), dict):
+            parent.pop(name, None)
+    return Put(key, msgspec.json.encode(document))
+
+
+def _values_in(location: Location, key: bytes, content: bytes) -> list[EncryptedValue]:
+    found = None
+    # Most runs have no secret parameters, and need not be decoded.
+    if b'"%b"' % location.path[-1].encode() in content:
+        with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            found = _at(msgspec.json.decode(content), location.path)
+    texts = found if isinstance(found, dict) else {"": found}
+    return [
+        EncryptedValue(key, location, entry, key_id)
+        for entry, text in texts.items()
+        if isinstance(text, str) and (key_id := secret_id(text))
+    ]
+
+
+def _at(document: Any, path: Iterable[str]) -> Any:  # noqa: ANN401 - JSON
+    for name in path:
+        document = document.get(name) if isinstance(document, dict) else None
+    return document

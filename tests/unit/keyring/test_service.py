@@ -1,0 +1,248 @@
+"""One cluster secret unlocks all keys: creation, import, rotation and loss."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import json
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.keyring import keyring_of
+from tests.support.stores import embedded
+
+from decube.keyring import row as rows
+from decube.keyring.keys import JOBS, KUBERNETES, SecretMissing, key_id
+from decube.keyring.service import KEPT_FILE, Keyring, KeyringOptions
+from decube.keyring.sources import IDENTITY_FILE, JOBS_FILE, SECRET_FILE
+from decube.keyring.values import values_in_store
+from decube.kit.encryption import Encryption
+from decube.kit.errors import Invalid
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+    from pathlib import Path
+
+    from decube.store.protocol import Store
+
+ORCHESTRATOR = KeyringOptions(needs_identity=True)
+SHARED = KeyringOptions(needs_identity=True, is_shared=True)
+A, B, OLD, NEW = "a" * 40, "b" * 40, "the old secret", "n" * 40
+SECRETS = b"/decube/kubernetes/core/secrets/default/"
+
+
+@pytest.fixture
+async def store() -> AsyncIterator[Store]:
+    async with embedded() as opened:
+        yield opened
+
+
+async def started(
+    store: Store, directory: Path, options: KeyringOptions = ORCHESTRATOR, **variables: str
+) -> Keyring:
+    named = {f"DECUBE_CLUSTER_{name.upper()}": value for name, value in variables.items()}
+    keyring = keyring_of(store, directory, options, **named)
+    await keyring.apply()
+    return keyring
+
+
+def write(file: Path, content: str | bytes) -> None:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+async def put_secret(store: Store, name: str, identity: str) -> None:
+    key = SECRETS + name.encode()
+    text = Encryption([identity], KUBERNETES).encrypt(b"{}", "secret", key)
+    await store.txn(Txn(success=(Put(key, b'{"encrypted":"%b"}' % text.encode()),)))
+
+
+async def put_json(store: Store, key: str, spec: object) -> None:
+    await store.txn(Txn(success=(Put(key.encode(), json.dumps({"spec": spec}).encode()),)))
+
+
+async def stored_row(store: Store) -> bytes:
+    row = await rows.read_row(store)
+    assert row is not None
+    return row.value
+
+
+async def test_a_plain_store_has_no_keyring_and_needs_no_secret(
+    store: Store, tmp_path: Path
+) -> None:
+    write(tmp_path / "a" / JOBS_FILE, A)  # every earlier version created one
+    before = (await store.status()).revision
+    for name in ("a", "b"):
+        await started(store, tmp_path / name, KeyringOptions())
+    assert (await store.status()).revision == before
+    assert (tmp_path / "b" / SECRET_FILE).stat().st_mode & 0o777 == 0o600
+
+
+async def test_servers_that_start_together_agree(store: Store, tmp_path: Path) -> None:
+    """Each server created its own keys, and could not read the Secrets of the others."""
+    servers = await asyncio.gather(
+        *(started(store, tmp_path / name, SHARED, secret=OLD) for name in "abc")
+    )
+    assert len({server.stored for server in servers}) == 1
+    assert servers[0].identity().encode() not in await stored_row(store)
+
+
+async def test_another_secret_is_named_and_changes_nothing(store: Store, tmp_path: Path) -> None:
+    await started(store, tmp_path / "a", secret=OLD)
+    before = await stored_row(store)
+    for variables in ({}, {"secret": NEW}):
+        with pytest.raises(SecretMissing, match=f"with the id {rows.secret_id(OLD)}") as missing:
+            await started(store, tmp_path / "b", ORCHESTRATOR, **variables)
+        assert OLD not in f"{missing.value.message} {missing.value.hint}"
+    assert await stored_row(store) == before
+    assert not (tmp_path / "b" / SECRET_FILE).exists()
+
+
+async def test_key_files_are_imported_and_then_not_needed(store: Store, tmp_path: Path) -> None:
+    write(tmp_path / IDENTITY_FILE, f"{A}\n")
+    write(tmp_path / JOBS_FILE, f"# keys\n{B}\n{NEW}\n")
+    await put_secret(store, "db", A)
+    await started(store, tmp_path)
+    (tmp_path / IDENTITY_FILE).unlink()
+    (tmp_path / JOBS_FILE).unlink()
+    keyring = await started(store, tmp_path)
+    assert (keyring.identity(), keyring.stored.jobs) == (A, (B, NEW))
+
+
+async def test_servers_that_share_a_key_file_share_the_secret(store: Store, tmp_path: Path) -> None:
+    for name, own in (("a", B), ("b", NEW)):
+        write(tmp_path / name / IDENTITY_FILE, A)
+        write(tmp_path / name / JOBS_FILE, own)
+        await started(store, tmp_path / name, SHARED)
+    assert (tmp_path / "a" / SECRET_FILE).read_text() == (tmp_path / "b" / SECRET_FILE).read_text()
+
+
+async def test_different_keys_of_upgraded_servers_are_all_kept(
+    store: Store, tmp_path: Path
+) -> None:
+    for name, key in (("a", A), ("b", B)):
+        write(tmp_path / name / IDENTITY_FILE, key)
+        await put_secret(store, name, key)
+    first = await started(store, tmp_path / "a", SHARED, secret=OLD)
+    second = await started(store, tmp_path / "b", SHARED, secret=OLD)
+    await first.refresh()
+    assert first.stored.kubernetes == second.stored.kubernetes == (A, B)
+
+
+@pytest.mark.parametrize("options", [ORCHESTRATOR, SHARED, KeyringOptions()])
+async def test_values_without_their_key_file_prevent_the_start(
+    store: Store, tmp_path: Path, options: KeyringOptions
+) -> None:
+    """After a restore, the server silently created a new key and could not read its Secrets."""
+    await put_secret(store, "db", A)
+    needs = f"Secret default/db.*{IDENTITY_FILE} with the key {key_id(A, KUBERNETES)}"
+    with pytest.raises(SecretMissing, match=needs):
+        await started(store, tmp_path, options)
+    assert await rows.read_row(store) is None
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        codecs.BOM_UTF8 + f"{A}\r\n".encode(),
+        f"{A} \t\r\n\r\n".encode("utf-16"),
+        f"\n{A}".encode("utf-16-le"),
+    ],
+)
+async def test_files_may_have_any_form_of_text(
+    store: Store, tmp_path: Path, content: bytes
+) -> None:
+    for name in (SECRET_FILE, IDENTITY_FILE, JOBS_FILE):
+        write(tmp_path / name, content)
+    await started(store, tmp_path)
+    keys = rows.decode(await stored_row(store)).decrypt(A)
+    assert keys.kubernetes == keys.jobs == (A,)
+
+
+async def test_a_byte_order_mark_that_was_part_of_a_key_stays(store: Store, tmp_path: Path) -> None:
+    write(tmp_path / IDENTITY_FILE, f"\ufeff{A}\r\n{B}\r\n")
+    await put_secret(store, "db", f"\ufeff{A}\n{B}")
+    for _ in range(2):
+        assert (await started(store, tmp_path)).stored.kubernetes == (f"\ufeff{A}\n{B}",)
+
+
+@pytest.mark.parametrize("content", [b"", b"# nothing\n", b"caf\xe9 " * 9, b"x" * 70_000])
+async def test_an_unusable_secret_file_is_named(
+    store: Store, tmp_path: Path, content: bytes
+) -> None:
+    write(tmp_path / "own", content)
+    with pytest.raises(Invalid, match=r"cluster\.secret_file: .*own"):
+        await started(store, tmp_path, secret_file=str(tmp_path / "own"))
+
+
+async def test_a_rotation_in_three_rounds_never_locks_a_server_out(
+    store: Store, tmp_path: Path
+) -> None:
+    servers = {name: await started(store, tmp_path / name, SHARED, secret=OLD) for name in "ab"}
+    keys = servers["a"].stored
+    for secret, previous in ((OLD, NEW), (NEW, OLD), (NEW, "")):
+        for name in servers:
+            servers[name] = await started(
+                store, tmp_path / name, SHARED, secret=secret, previous_secret=previous
+            )
+            before = await stored_row(store)
+            for server in servers.values():
+                await server.refresh()
+            assert await stored_row(store) == before, "running servers do not rotate it back"
+    assert rows.decode(await stored_row(store)).decrypt(NEW) == keys
+
+
+@pytest.mark.parametrize("has_keyring", [True, False])
+async def test_keys_survive_a_crash_during_a_restore(
+    store: Store, tmp_path: Path, *, has_keyring: bool
+) -> None:
+    keys = (await started(store, tmp_path, secret=OLD)).stored
+    older = Put(rows.KEY, await stored_row(store)) if has_keyring else Delete(KeyRange(rows.KEY))
+    rotated = await started(store, tmp_path, secret=NEW, previous_secret=OLD)
+    async with rotated.replacing_data():
+        await store.txn(Txn(success=(older,)))
+    assert (await started(store, tmp_path, secret=NEW)).stored == keys
+    assert rows.decode(await stored_row(store)).decrypt(NEW) == keys
+    assert not (tmp_path / KEPT_FILE).exists()
+
+
+async def test_a_running_server_repairs_the_row_and_its_file(store: Store, tmp_path: Path) -> None:
+    keyring = await started(store, tmp_path)
+    for damage in (Delete(KeyRange(rows.KEY)), Put(rows.KEY, b"\xff")):
+        await store.txn(Txn(success=(damage,)))
+        (tmp_path / SECRET_FILE).unlink()
+        await keyring.refresh()
+        assert (await started(store, tmp_path)).stored == keyring.stored
+
+
+async def test_a_standby_writes_nothing(store: Store, tmp_path: Path) -> None:
+    standby = KeyringOptions(needs_identity=True, is_standby=lambda: True)
+    keyring = await started(store, tmp_path, standby)
+    with pytest.raises(Invalid, match="standby has no cluster secret"):
+        await keyring.ensure_jobs_key()
+    assert await rows.read_row(store) is None
+    assert not (tmp_path / SECRET_FILE).exists()
+
+
+async def test_a_lost_secret_takes_only_the_encrypted_values_with_it(
+    store: Store, tmp_path: Path
+) -> None:
+    lost = await started(store, tmp_path / "lost", secret=OLD)
+    await put_secret(store, "db", lost.identity())
+    text = lost.jobs.encrypt(b"horse", "any", b"")
+    readable = Encryption([A], JOBS).encrypt(b"horse", "any", b"")
+    write(tmp_path / JOBS_FILE, A)
+    await put_json(store, "/decube/job-secrets/j", {"values": {"LOST": text, "KEPT": readable}})
+    await put_json(store, "/decube/schedules/s", {"job": "j", "arguments": {"secret": text}})
+    await put_json(store, "/decube/finished-runs/1", {"job": "j", "secret_arguments": text})
+    await put_json(store, "/decube/octavius-executors/e", {"token": text})
+    with pytest.raises(SecretMissing):
+        await started(store, tmp_path, KeyringOptions(lost_ids=frozenset({"00000000"})))
+
+    await started(store, tmp_path, KeyringOptions(lost_ids=frozenset({rows.secret_id(OLD)})))
+    assert [value.title for value in await values_in_store(store)] == ["secret KEPT of job j"]
+    left = await store.range(RangeRequest(range=KeyRange.prefix(b"/decube/")))
+    names = [row.key.split(b"/")[2] for row in left.kvs]
+    assert names == [b"finished-runs", b"job-secrets", b"keyring", b"schedules"]
+    assert (await started(store, tmp_path)).identity() != lost.identity()
