@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 
 import pytest
 from joserfc import jwt
@@ -13,7 +14,7 @@ from tests.support.waiting import wait_until_asleep
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.jwt import read_jwt
-from decube.access.authentication.signed_tokens.keys import KEYS_MAX
+from decube.access.authentication.signed_tokens.keys import DAYS_MAX, SIGNING_KEYS
 from decube.access.authentication.signed_tokens.service import SignedTokens
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
 from decube.access.users import AUTHENTICATED
@@ -21,6 +22,7 @@ from decube.kit.clock import ManualClock
 from decube.kit.errors import Invalid, Unauthenticated
 from decube.kit.ids import RandomIds
 from decube.objects.unreadable import UnreadableRows
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 NODE = SignedTokenRequest(user="system:node:one", groups=("system:nodes",))
 DAY_S = 24 * 3600
@@ -60,9 +62,10 @@ async def test_keys_rotate_daily_with_an_overlap() -> None:
         keys = signed.keys
         work = [tasks.create_task(each) for each in (keys.cache.run(), keys.run())]
         names, previous = set(), (await signed.issue(LONG)).text
-        for _ in range(KEYS_MAX + 2):
+        for _ in range(DAYS_MAX + 2):
             await wait_until_asleep(clock)
             await clock.advance(DAY_S - 1)
+            await wait_until_asleep(clock)
             await keys.cache.wait_until((await store.status()).revision)
             # The key of yesterday still verifies the token that it signed.
             assert signed.verify(read_jwt(previous)) is not None
@@ -73,7 +76,7 @@ async def test_keys_rotate_daily_with_an_overlap() -> None:
             await clock.advance(600)
             await wait_until_asleep(clock)
             await keys.cache.wait_until((await store.status()).revision)
-        assert (len(names), len(keys.cache)) == (KEYS_MAX + 2, KEYS_MAX)
+        assert (len(names), len(keys.cache)) == (DAYS_MAX + 2, DAYS_MAX)
         for task in work:
             task.cancel()
 
@@ -106,10 +109,40 @@ async def test_an_impossible_token_is_refused(
     assert refused.value.field == field
 
 
-async def test_representations_have_no_private_key(server: Server) -> None:
+async def test_neither_the_store_nor_representations_have_a_private_key(server: Server) -> None:
+    """The private keys were stored in plain text, where clients of the etcd port read them."""
     key = await server.keys.current()
-    stored = await server.keys.objects.get("", key.name)
-    assert "PRIVATE KEY" in stored.spec.private_key
-    assert "PRIVATE KEY" not in f"{stored} {key}"
+    (row,) = (await server.store.range(RangeRequest(range=SIGNING_KEYS.scope()))).kvs
+    assert b"PUBLIC KEY" in row.value
+    assert "PRIVATE KEY" not in f"{row.value!r} {key}"
     token = (await server.signed.issue(NODE)).text
     assert token not in repr(read_jwt(token))
+
+
+async def test_a_private_key_of_an_earlier_version_signs_nothing_and_is_deleted() -> None:
+    exposed, clock = ECKey.generate_key("P-256"), ManualClock()
+    name = f"{clock.now():%Y-%m-%d}"
+    row = {
+        "metadata": {"name": name},
+        "spec": {"privateKey": exposed.as_pem(private=True).decode()},
+    }
+    key = f"{SIGNING_KEYS.root}{name}".encode()
+    claims = {"iss": "decube", "sub": "root", "aud": "decube", "exp": clock.now().timestamp() + 60}
+    forged = jwt.encode({"alg": "ES256", "kid": name}, claims, exposed)
+    async with embedded() as store:
+        await store.txn(Txn(success=(Put(key, json.dumps(row).encode()),)))
+        async with authenticating(store, clock=clock) as server:
+            await server.settled()
+            assert not (await store.range(RangeRequest(range=KeyRange(key)))).kvs
+            await store.txn(Txn(success=(Put(key, json.dumps(row).encode()),)))
+            await server.settled()
+            with pytest.raises(Unauthenticated, match="signature"):
+                await server.user(forged)
+
+
+async def test_a_token_outlives_the_server_that_signed_it() -> None:
+    async with embedded() as store:
+        async with authenticating(store) as first:
+            token = (await first.signed.issue(NODE)).text
+        async with authenticating(store) as second:
+            assert (await second.user(token)).name == NODE.user

@@ -1,20 +1,22 @@
-"""The keys that sign tokens: one for each day, shared by all servers of a store.
+"""The keys that sign tokens. A private key never leaves the memory of its server.
 
-A key's name is its day, so servers need no leader: each creates the key of today and of tomorrow
-unless it exists. A key exists hours before it signs, and longer than the tokens that it signed:
+The store has only the public keys, by which every server verifies the tokens of all others. So a
+reader of the store or of a snapshot cannot sign, and no secret has to be shared for it. A server
+creates a key when it starts, on each new day, and when its key was deleted:
 
-    2026-01-01   signs on 1 January; its last tokens end on 2 January
-    2026-01-02   exists since 1 January
+    2026-01-01-5f0c1d2e   created on 1 January; its last tokens end on 2 January
 
-The oldest keys above `KEYS_MAX` are deleted. This counts keys and not days, so that a server with a
-wrong clock cannot delete those in use.
+Only the keys of the `DAYS_MAX` most recent days stay. This counts days that have keys, in the order
+of their creation, so that a server with a wrong clock cannot delete those in use.
+
+Earlier versions stored private keys, which clients of the etcd port could read and write. Such rows
+verify nothing, and are deleted.
 """
 
 from __future__ import annotations
 
+import asyncio
 import re
-from contextlib import suppress
-from datetime import timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -22,43 +24,40 @@ import structlog
 from joserfc.errors import JoseError
 from joserfc.jwk import ECKey
 
-from decube.kit.errors import AlreadyExists, Corrupt, DecubeError, NotFound
+from decube.kit.errors import Corrupt, DecubeError, NotFound
 from decube.kit.escaping import escaped
 from decube.model.metadata import ObjectMeta, Resource
 from decube.model.names import Name
+from decube.model.server_secrets import SIGNING_KEYS_PREFIX
 from decube.objects.cache import Cache
-from decube.objects.kind import ROOT, Kind
+from decube.objects.kind import Kind
 from decube.objects.objects import Objects
+from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:
-    from datetime import datetime
-
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-KEYS_MAX: Final = 8
+DAYS_MAX: Final = 8
+_KEYS_MAX: Final = 1000
 _CURVE: Final = "P-256"
-_NAME: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_DAY: Final = timedelta(days=1)
+_NAME: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}-[0-9a-f]{8}")
 _INTERVAL_S: Final = 600.0
 _RETRY_S: Final = 5.0
 _log = structlog.get_logger("decube.access")
 
 
 class SigningKeySpec(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The private key in PEM."""
+    """The public key in PEM. It is empty in a row of an earlier version."""
 
-    private_key: str = ""
-
-    def __repr__(self) -> str:
-        return "SigningKeySpec()"
+    public_key: str = ""
 
 
 class SigningKey(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """A key as it is stored. `metadata.name` is the day on which it signs."""
+    """A key as it is stored. `metadata.name` starts with the day of its creation."""
 
     spec: SigningKeySpec = SigningKeySpec()
 
@@ -69,14 +68,13 @@ SIGNING_KEYS: Final = Kind(
     type=SigningKey,
     check=lambda _: None,
     is_namespaced=False,
-    root=f"{ROOT}access/signing-keys/",
+    root=SIGNING_KEYS_PREFIX.decode(),
 )
-_ROOT: Final = SIGNING_KEYS.root.encode()
 _DECODER: Final = msgspec.json.Decoder(SigningKey)
 
 
 class KnownKey(NamedTuple):
-    """A key that was read from the store."""
+    """A public key of the store, or the private key of this server."""
 
     name: str
     row_key: bytes
@@ -87,13 +85,17 @@ class SigningKeys:
     """The keys of the store. `run` creates and deletes them until it is cancelled."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows, *, clock: Clock, ids: Ids) -> None:
+        self._store = store
         self._clock = clock
+        self._ids = ids
+        self._own: KnownKey | None = None
+        self._creating = asyncio.Lock()
         self.objects = Objects(store, SIGNING_KEYS, unreadable, clock=clock, ids=ids)
         self.cache = Cache(store, SIGNING_KEYS.scope(), view=_view_of, clock=clock)
 
     def find(self, key_id: str) -> KnownKey | None:
         """Return a key that the cache has."""
-        entry = self.cache.get(_ROOT + key_id.encode(errors="replace"))
+        entry = self.cache.get(SIGNING_KEYS_PREFIX + key_id.encode(errors="replace"))
         return None if entry is None else entry.view
 
     async def find_newer(self, key_id: str) -> KnownKey | None:
@@ -111,51 +113,55 @@ class SigningKeys:
         return entry is not None and entry.view is key
 
     async def current(self) -> KnownKey:
-        """Return the key that signs today, which is created if it does not exist."""
-        name = _name_of(self._clock.now())
-        key = self.find(name)
-        if key is None:
-            await self._ensure(name)
-            key = _key_of(await self.objects.get("", name))
-        return key
+        """Return the private key of this server, which is created unless the store knows it."""
+        return await self._ensure_own("")
 
     async def run(self) -> None:
-        """Keep the keys of today and tomorrow, and delete the oldest."""
+        """Replace this server's key each day, and delete obsolete keys."""
         await self.cache.wait_until_loaded()
         while True:
-            now = self._clock.now()
             pause_s = _INTERVAL_S
             try:
-                for day in (now, now + _DAY):
-                    if self.find(_name_of(day)) is None:
-                        await self._ensure(_name_of(day))
-                await self._delete_oldest()
+                # First, because a full store still deletes.
+                await self._delete_obsolete()
+                await self._ensure_own(self._today())
             except DecubeError as error:
                 _log.debug("the keys of signed tokens are not renewed", error=error.message)
                 pause_s = _RETRY_S
             await self._clock.sleep(pause_s)
 
-    async def _ensure(self, name: str) -> None:
-        key = ECKey.generate_key(_CURVE)
-        spec = SigningKeySpec(key.as_pem(private=True).decode())
-        with suppress(AlreadyExists):
+    async def _ensure_own(self, day: str) -> KnownKey:
+        """Return this server's key. Replaces one that was deleted, or is not of a given day."""
+        async with self._creating:
+            own = self._own
+            is_current = own is not None and own.name.startswith(day)
+            if own and is_current and (self.find(own.name) or await self.find_newer(own.name)):
+                return own
+            name = f"{self._today()}-{self._ids.request_id()[-8:]}"
+            key = ECKey.generate_key(_CURVE)
+            spec = SigningKeySpec(key.as_pem(private=False).decode())
             await self.objects.create(SigningKey(ObjectMeta(name=Name(name)), spec))
+            self._own = KnownKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)
+            return self._own
 
-    async def _delete_oldest(self) -> None:
-        rows = sorted((entry.row for entry in self.cache.entries()), key=_age)
-        for row in rows[:-KEYS_MAX]:
-            await self.objects.delete("", row.key.removeprefix(_ROOT).decode(errors="replace"))
+    async def _delete_obsolete(self) -> None:
+        newest_first = sorted(self.cache.entries(), key=lambda entry: -entry.row.create_revision)
+        usable = [entry.view for entry in newest_first if entry.view is not None]
+        days = list(dict.fromkeys(map(_day_of, usable)))[:DAYS_MAX]
+        kept = {key.row_key for key in usable[:_KEYS_MAX] if _day_of(key) in days}
+        for entry in newest_first:
+            if entry.row.key not in kept:
+                await self._store.txn(Txn(success=(Delete(KeyRange(entry.row.key)),)))
+
+    def _today(self) -> str:
+        return f"{self._clock.now():%Y-%m-%d}"
 
 
-def _name_of(day: datetime) -> str:
-    return f"{day:%Y-%m-%d}"
+def _day_of(key: KnownKey) -> str:
+    return key.name.rpartition("-")[0]
 
 
-def _age(row: KeyValue) -> int:
-    return row.create_revision
-
-
-def _view_of(row: KeyValue) -> KnownKey:
+def _view_of(row: KeyValue) -> KnownKey | None:
     """Read a row. Raises `Corrupt`."""
     try:
         return _key_of(_DECODER.decode(row.value))
@@ -163,11 +169,13 @@ def _view_of(row: KeyValue) -> KnownKey:
         raise Corrupt(f"stored signing key {escaped(row.key)} is unreadable") from error
 
 
-def _key_of(stored: SigningKey) -> KnownKey:
-    """Return the key. Raises `Corrupt`."""
+def _key_of(stored: SigningKey) -> KnownKey | None:
+    """Return the public key, or None for a row of an earlier version. Raises `Corrupt`."""
     name = stored.metadata.name
+    if not stored.spec.public_key:
+        return None
     try:
-        key = ECKey.import_key(stored.spec.private_key, {"kid": name, "use": "sig"})
+        key = ECKey.import_key(stored.spec.public_key, {"kid": name, "use": "sig"})
     except (JoseError, ValueError, TypeError) as error:
         raise Corrupt(f"stored signing key {name} is unreadable") from error
-    return KnownKey(name, _ROOT + name.encode(), key)
+    return KnownKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)
