@@ -17,7 +17,14 @@ import msgspec
 from decube.keyring.keys import Keys
 from decube.kit.encryption import SECRET_BYTES_MIN, Encryption
 from decube.kit.errors import Corrupt
-from decube.store.types import LATEST, KeyRange, RangeRequest
+from decube.store.types import (
+    LATEST,
+    Compare,
+    CompareOperator,
+    CompareTarget,
+    KeyRange,
+    RangeRequest,
+)
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
@@ -77,6 +84,12 @@ async def read_row(
     request = RangeRequest(range=KeyRange(KEY), serializable=serializable, revision=revision)
     found = await store.range(request)
     return found.kvs[0] if found.kvs else None
+
+
+def unchanged(key: bytes, row: KeyValue | None) -> Compare:
+    """Return the condition that a key still has this row, or none."""
+    revision = row.mod_revision if row else 0
+    return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
 
 
 def secret_id(secret: str) -> str:

@@ -29,11 +29,11 @@ from decube.keyring.unlocking import (
     unlock,
     unreadable,
 )
-from decube.keyring.values import discard, values_in_store
+from decube.keyring.values import discard, encrypt_secrets_again, values_in_store
 from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.encryption import Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
-from decube.store.types import Compare, CompareOperator, CompareTarget, Delete, KeyRange, Put, Txn
+from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -200,7 +200,12 @@ class Keyring:
             secret = found.secret or secret
         if wanted == found.keys and not is_lost and (not wanted or secret == found.secret):
             return True
-        return await self._store(row, wanted, secret)
+        if not await self._store(row, wanted, secret):
+            return False
+        if known.kubernetes and wanted.kubernetes != known.kubernetes:
+            # Running servers have cached the Secrets of the imported key as unreadable.
+            await encrypt_secrets_again(self.own, self._write, self.kubernetes)
+        return True
 
     def _kept(self, supplied: Supplied) -> Keys:
         if not self._kept_file.exists():
@@ -304,10 +309,8 @@ class Keyring:
         """Replace the row unless it has changed."""
         if keys and not secret:
             raise Unavailable(f"cannot write the cluster secret to {self.sources.origin}")
-        revision = row.mod_revision if row else 0
-        scope = KeyRange(rows.KEY)
-        unchanged = Compare(scope, CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
-        write = Put(rows.KEY, rows.encode(keys, secret)) if keys else Delete(scope)
+        unchanged = rows.unchanged(rows.KEY, row)
+        write = Put(rows.KEY, rows.encode(keys, secret)) if keys else Delete(KeyRange(rows.KEY))
         is_first_identity = keys.kubernetes and not self.stored.kubernetes
         extra = self.options.with_first_identity if is_first_identity else ()
         if not (await self._write(Txn(compares=(unchanged,), success=(write, *extra)))).succeeded:
@@ -315,7 +318,7 @@ class Keyring:
         self.stored = keys
         self._publish()
         if keys:
-            _log.info("stored the keyring", secret_id=rows.secret_id(secret), keys=keys.ids())
+            _log.info("stored the keyring", encrypted_by=rows.secret_id(secret), keys=keys.ids())
         return True
 
     def _publish(self) -> None:

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from decube.keyring.keys import JOBS, KUBERNETES
-from decube.keyring.row import KEY
-from decube.kit.encryption import secret_id
+from decube.keyring.row import KEY, unchanged
+from decube.kit.encryption import UnknownSecret, UnreadableValue, secret_id
 from decube.kit.errors import Damaged
 from decube.kit.escaping import escaped
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys
@@ -23,11 +23,13 @@ from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 
+    from decube.kit.encryption import Encryption
     from decube.store.protocol import Store
     from decube.store.types import Operation, TxnResult
 
     Write = Callable[[Txn], Awaitable[TxnResult]]
 
+_SECRET_FIELD: Final = "secret"  # noqa: S105 - a name
 _PAGE_BYTES: Final = 1 << 20
 
 
@@ -134,8 +136,27 @@ async def discard(store: Store, write: Write, values: Iterable[EncryptedValue]) 
     """Remove values from their rows. It can be interrupted and repeated."""
     for key, group in groupby(values, key=lambda value: value.key):
         of_row = list(group)
-        for row in (await store.range(RangeRequest(range=KeyRange(key)))).kvs:
-            await write(Txn(success=(_removal(row.value, of_row),)))
+        while found := (await store.range(RangeRequest(range=KeyRange(key)))).kvs:
+            removal = _removal(found[0].value, of_row)
+            if (
+                await write(Txn(compares=(unchanged(key, found[0]),), success=(removal,)))
+            ).succeeded:
+                break
+
+
+async def encrypt_secrets_again(store: Store, write: Write, encryption: Encryption) -> None:
+    """Encrypt each Secret that one of the other keys can read with the first key."""
+    others = encryption.ids[1:]
+    for value in await values_in_store(store):
+        if value.location.purpose != KUBERNETES or value.key_id not in others:
+            continue
+        for row in (await store.range(RangeRequest(range=KeyRange(value.key)))).kvs:
+            with suppress(UnknownSecret, UnreadableValue):  # the orchestrator names such a row
+                text = _at(msgspec.json.decode(row.value), value.location.path)
+                plain = encryption.decrypt(text, _SECRET_FIELD, row.key)
+                renewed = {"encrypted": encryption.encrypt(plain, _SECRET_FIELD, row.key)}
+                put = Put(row.key, msgspec.json.encode(renewed))
+                await write(Txn(compares=(unchanged(row.key, row),), success=(put,)))
 
 
 def _removal(content: bytes, values: list[EncryptedValue]) -> Operation:

@@ -121,6 +121,10 @@ KEY_TESTS = {
     "cluster.own_address": CLUSTER_OPTIONS,
     "cluster.secret": CLUSTER_OPTIONS,
     "cluster.previous_secret": CLUSTER_OPTIONS,
+    "cluster.secret_file": "integration/daemon/test_cluster_secret.py::"
+    "test_a_server_starts_only_with_the_secret_of_its_store",
+    "cluster.lost_secret": "integration/daemon/test_cluster_secret.py::"
+    "test_a_lost_secret_is_given_up_explicitly",
     "cluster.restore": CLUSTER_OPTIONS,
     "cluster.replace_after": CLUSTER_OPTIONS,
     "cluster.etcd_binary": CLUSTER_OPTIONS,

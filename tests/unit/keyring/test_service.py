@@ -128,6 +128,8 @@ async def test_different_keys_of_upgraded_servers_are_all_kept(
     second = await started(store, tmp_path / "b", SHARED, secret=OLD)
     await first.refresh()
     assert first.stored.kubernetes == second.stored.kubernetes == (A, B)
+    used = {value.key_id for value in await values_in_store(store)}
+    assert used == {key_id(A, KUBERNETES)}, "so the caches of running servers get all Secrets"
 
 
 @pytest.mark.parametrize("options", [ORCHESTRATOR, SHARED, KeyringOptions()])
