@@ -25,6 +25,7 @@ from decube.client.access import USER
 from decube.kit.durable_files import replace_file
 from decube.kit.errors import Unimplemented
 from decube.kit.ids import RandomIds
+from decube.kit.text_files import decode
 from decube.kit.unix_sockets import OWNER_SOCKET
 
 if TYPE_CHECKING:
@@ -34,8 +35,8 @@ if TYPE_CHECKING:
 LOCAL_ACCESS: Final = "/api/v1/local-access"
 FILE_NAME: Final = "local-token"
 
-_TOKEN: Final = re.compile(rb"([A-Za-z0-9_-]{43})\n?")
-_FILE_BYTES_MAX: Final = 64
+_TOKEN: Final = re.compile(r"[A-Za-z0-9_-]{43}")
+_FILE_BYTES_MAX: Final = 256
 _IDS: Final = RandomIds()
 
 
@@ -57,10 +58,12 @@ def read_token(file: Path) -> str:
         return ""
     try:
         is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
-        found = _TOKEN.fullmatch(os.read(descriptor, _FILE_BYTES_MAX)) if is_file else None
+        text = decode(os.read(descriptor, _FILE_BYTES_MAX)).strip() if is_file else ""
+    except ValueError:
+        return ""
     finally:
         os.close(descriptor)
-    return found[1].decode() if found else ""
+    return text if _TOKEN.fullmatch(text) else ""
 
 
 def ensure_token(file: Path, ids: Ids = _IDS) -> str:

@@ -1,6 +1,5 @@
 """The certificates of a client: the CA that it trusts, and its own."""
 
-import codecs
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,6 +22,8 @@ class ClientTls:
 
     def context(self) -> ssl.SSLContext:
         """Return the TLS context for connections. Raises `Invalid`."""
+        from decube.kit.pem_files import client_context, load_pair  # noqa: PLC0415 - only with TLS
+
         if bool(self.cert) != bool(self.key_file):
             missing = "key" if self.cert else "cert"
             raise Invalid(
@@ -33,12 +34,12 @@ class ClientTls:
             if path:
                 _check_pem(field, path)
         try:
-            context = ssl.create_default_context(cafile=self.cacert)
+            context = client_context(self.cacert)
         except (OSError, ssl.SSLError) as error:
             raise _unusable("cacert", self.cacert, error) from error
         if self.cert and self.key_file:
             try:
-                context.load_cert_chain(self.cert, self.key_file, password=_no_passphrase)
+                load_pair(context, self.cert, self.key_file)
             except (OSError, ssl.SSLError) as error:
                 raise _unusable("cert", self.cert, error) from error
         return context
@@ -66,14 +67,14 @@ def refused_handshake(address: str, error: ssl.SSLError) -> DecubeError:
 
 def _check_pem(field: str, path: Path) -> None:
     """Raise `Invalid` with the cause for files that OpenSSL refuses with an internal name."""
+    from decube.kit.pem_files import read_pem  # noqa: PLC0415 - only with TLS
+
     try:
-        content = path.read_bytes()
+        content = read_pem(path)
     except OSError as error:
         raise _unusable(field, path, error) from error
     expected = "private key" if field == "key" else "certificate"
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        reason = "it is UTF-16 text: save it as UTF-8"
-    elif b"-----BEGIN" not in content:
+    if b"-----BEGIN" not in content:
         reason = f"it is not a {expected} in PEM format"
     elif expected.upper().encode() not in content:
         reason = f"it does not contain a {expected}"
@@ -82,11 +83,6 @@ def _check_pem(field: str, path: Path) -> None:
     else:
         return
     raise Invalid(f"--{field} {path} cannot be used: {reason}", field=field)
-
-
-def _no_passphrase() -> bytes:
-    """Keep OpenSSL from asking for a passphrase on the terminal, which would block a script."""
-    return b""
 
 
 def _unusable(field: str, path: Path | None, error: OSError) -> Invalid:

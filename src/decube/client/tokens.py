@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.client.local_token import local_token
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.text_files import read_text
 
 if TYPE_CHECKING:
     from decube.client.rest import RestClient
@@ -28,8 +29,8 @@ def with_token(client: RestClient, token_file: Path | None = None) -> RestClient
     client.is_token_given = is_given(token_file)
     if token_file is not None:
         try:
-            token = token_file.expanduser().read_text(encoding="utf-8")
-        except (OSError, UnicodeDecodeError) as error:
+            token = read_text(token_file.expanduser())
+        except (OSError, ValueError) as error:
             reason = system_reason(error) if isinstance(error, OSError) else "it is not text"
             raise Invalid(f"cannot read {token_file}: {reason}", field="token_file") from error
         client.token = checked(token, f"the file {token_file}")
@@ -94,7 +95,7 @@ def _remove_kubeconfig(address: str) -> None:
 def _stored() -> dict[str, str]:
     file = file_of_user()
     try:
-        tokens = json.loads(file.read_text(encoding="utf-8"))
+        tokens = json.loads(read_text(file))
     except (FileNotFoundError, NotADirectoryError):
         return {}
     except (OSError, ValueError) as error:

@@ -8,14 +8,15 @@ and of the responses it only needs to know whether they have a message (RFC 9113
 from __future__ import annotations
 
 import asyncio
-import ssl
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
+from decube.kit.pem_files import client_context, load_pair
 from decube.pb.etcd import rpc_pb2 as rpc
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import AsyncIterator
 
     from decube.store.remote.options import Endpoint, Metadata, TlsOptions
@@ -159,8 +160,8 @@ def _text(text: str) -> bytes:
 
 
 def _context(tls: TlsOptions | None) -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=None if tls is None else tls.ca_file)
+    context = client_context(None if tls is None else tls.ca_file)
     if tls is not None and tls.cert_file is not None:
-        context.load_cert_chain(tls.cert_file, tls.key_file)
+        load_pair(context, tls.cert_file, tls.key_file)
     context.set_alpn_protocols(["h2"])
     return context

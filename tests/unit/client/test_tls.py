@@ -26,13 +26,13 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
     return certificate, key
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_pem_files_are_read_as_editors_save_them(
     pair: tuple[Path, Path], tmp_path: Path, encoding: str
 ) -> None:
     files = [tmp_path / path.name for path in pair]
     for source, file in zip(pair, files, strict=True):
-        file.write_bytes(source.read_text().replace("\n", "\r\n").encode(encoding))
+        file.write_bytes(source.read_text().replace("\n", " \r\n").encode(encoding))
     ClientTls(cacert=files[0], cert=files[0], key_file=files[1]).context()
 
 
@@ -41,7 +41,6 @@ def test_an_unusable_key_is_named_with_the_cause(pair: tuple[Path, Path], tmp_pa
     certificate, key = pair
     bad = tmp_path / "bad.key"
     for content, cause in (
-        (key.read_text().encode("utf-16"), "it is UTF-16 text: save it as UTF-8"),
         (b"", "it is not a private key in PEM format"),
         (certificate.read_bytes(), "it does not contain a private key"),
         (key.read_bytes().replace(b"BEGIN", b"BEGIN ENCRYPTED"), "it has a passphrase"),

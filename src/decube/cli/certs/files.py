@@ -4,7 +4,6 @@ A file appears when it is complete, only its owner can read a key, and only --fo
 `cryptography` is imported late, because `decube certs --help` does not need it.
 """
 
-import codecs
 import ipaddress
 import re
 from collections.abc import Sequence
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, cast
 from decube.kit.durable_files import replace_file
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import AlreadyExists, Denied, Invalid, system_reason
+from decube.kit.pem_files import read_pem
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -108,13 +108,10 @@ def read_file(path: Path) -> "list[x509.Certificate]":
 
 def _read(path: Path) -> bytes:
     try:
-        content = path.read_bytes()
+        return read_pem(path)
     except OSError as error:
         reason = system_reason(error)
         raise Invalid(f"cannot read {path}: {reason}", field="file") from error
-    # PowerShell redirects output to a file as UTF-16.
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return content.decode("utf-16").encode() if is_utf16 else content
 
 
 def _is_host(host: str) -> bool:

@@ -11,6 +11,7 @@ from cyclopts import Parameter
 
 from decube.cli.standard_input import ask_hidden
 from decube.kit.errors import Invalid, Unavailable, system_reason
+from decube.kit.text_files import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -126,8 +127,8 @@ def _password(side: str, user: str, file: Path | None) -> str:
 
 def _text(file: Path, option: str) -> str:
     try:
-        return file.read_text()
-    except (OSError, UnicodeError) as error:
+        return read_text(file)
+    except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else "it is not UTF-8"
         raise Invalid(f"cannot read {option} {file}: {reason}") from error
 

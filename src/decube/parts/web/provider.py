@@ -26,6 +26,7 @@ from decube.access.authentication.issuers.source import (
 )
 from decube.kit.errors import Unauthenticated, Unavailable, system_reason
 from decube.kit.network_threads import in_network_thread
+from decube.kit.text_files import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -115,10 +116,11 @@ class Provider:
         if not file:
             return ""
         try:
-            return Path(file).read_text(encoding="utf-8").strip()
-        except OSError as error:
+            return read_text(Path(file)).strip()
+        except (OSError, ValueError) as error:
+            reason = system_reason(error) if isinstance(error, OSError) else str(error)
             raise Unavailable(
-                f"the server cannot read its secret for {self.name}: {system_reason(error)}",
+                f"the server cannot read its secret for {self.name}: {reason}",
                 hint="an administrator corrects clientSecretFile",
             ) from error
 

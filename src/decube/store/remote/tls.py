@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import grpc
 
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.pem_files import read_pem
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -92,7 +93,7 @@ def _read(field: str, path: Path | None) -> bytes | None:
     if path is None:
         return None
     try:
-        return path.read_bytes()
+        return read_pem(path)
     except OSError as error:
         raise Invalid(f"cannot read {field} {path}: {system_reason(error)}", field=field) from error
 

@@ -23,6 +23,7 @@ from decube.access.authentication.issuers.faults import url_fault
 from decube.kit.direct_requests import direct_opener
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.network_threads import in_network_thread
+from decube.kit.text_files import decode
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse
@@ -68,9 +69,10 @@ async def read_key_document(issuer: Issuer) -> KeyDocument:
 def _read_file(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
-            return file.read(DOCUMENT_BYTES_MAX)
-    except OSError as error:
-        raise Unavailable(f"cannot read {path}: {system_reason(error)}") from error
+            return decode(file.read(DOCUMENT_BYTES_MAX)).encode()
+    except (OSError, ValueError) as error:
+        reason = system_reason(error) if isinstance(error, OSError) else str(error)
+        raise Unavailable(f"cannot read {path}: {reason}") from error
 
 
 def opener_for(issuer: Issuer) -> request.OpenerDirector:

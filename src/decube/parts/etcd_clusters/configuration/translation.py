@@ -10,6 +10,7 @@ from urllib.parse import quote
 from decube.kit.addresses import Address
 from decube.kit.errors import Invalid
 from decube.kit.own_address import default_route_host
+from decube.kit.text_files import decode
 from decube.parts.etcd_clusters.backups.e2d_keys import e2d_key
 from decube.parts.etcd_clusters.backups.opening import open_backups
 from decube.parts.etcd_clusters.certificates import read_file
@@ -134,7 +135,10 @@ def _user(file: ClusterFile) -> EtcdUser | None:
     if not file.etcd.username:
         return None
     path = Path(file.etcd.password_file).expanduser()
-    return EtcdUser(file.etcd.username, read_file(path).decode().strip())
+    try:
+        return EtcdUser(file.etcd.username, decode(read_file(path)).strip())
+    except ValueError as error:
+        raise Invalid(f"cannot read {path}: {error}", field="etcd.password_file") from error
 
 
 def _backup_key(file: ClusterFile) -> bytes | None:

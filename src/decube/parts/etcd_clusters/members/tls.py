@@ -6,6 +6,7 @@ import ssl
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.pem_files import client_context, load_pair
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -34,7 +35,7 @@ class ClientTls:
         return self._context
 
     def _read(self) -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=self.ca_file)
+        context = client_context(self.ca_file)
         if self.cert_file is not None:
-            context.load_cert_chain(self.cert_file, self.key_file, password="")
+            load_pair(context, self.cert_file, self.key_file)
         return context
