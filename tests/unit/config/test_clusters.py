@@ -52,8 +52,15 @@ def test_without_the_backend_the_released_meaning_of_peer_addresses_stays() -> N
 
 
 def test_keys_of_clusters_have_no_effect_elsewhere() -> None:
-    idle = load(environment={"DECUBE_CLUSTER_SECRET": "s", "DECUBE_ETCD_ELECTION_TIMEOUT": "9"})
+    """The cluster secret has an effect with every backend."""
+    idle = load(
+        environment={
+            "DECUBE_CLUSTER_SECRET": "s",
+            "DECUBE_CLUSTER_RESTORE": "auto",
+            "DECUBE_ETCD_ELECTION_TIMEOUT": "9",
+        }
+    )
     assert [key.path for key in idle.without_effect()] == [
-        "cluster.secret",
+        "cluster.restore",
         "etcd.election_timeout",
     ]
