@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.store.protocol import Store
 
-_TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test
+ADMIN_TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test
 
 
 class Request(NamedTuple):
@@ -92,17 +92,17 @@ class Answer(NamedTuple):
 class RealApiServer(ServerProcess):
     """A real kube-apiserver without controllers, on a real etcd. Skips the test without one."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *flags: str) -> None:
         program = require("kube-apiserver")
         self._etcd = EtcdProcess(directory)
-        self._address = f"https://127.0.0.1:{(port := free_port())}"
+        self.address = f"https://127.0.0.1:{(port := free_port())}"
         self._context = ssl.create_default_context()
         self._context.check_hostname, self._context.verify_mode = False, ssl.CERT_NONE
         key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
         encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
         pem = key.private_bytes(encoding, form, serialization.NoEncryption())
         (directory / "accounts.key").write_bytes(pem)
-        (directory / "tokens").write_text(f"{_TOKEN},admin,admin,system:masters\n")
+        (directory / "tokens").write_text(f"{ADMIN_TOKEN},admin,admin,system:masters\n")
         command = [
             str(program),
             f"--etcd-servers=http://{self._etcd.etcd_address}",
@@ -117,8 +117,9 @@ class RealApiServer(ServerProcess):
             f"--service-account-key-file={directory}/accounts.key",
             # Its controller does not run.
             "--disable-admission-plugins=ServiceAccount",
+            *flags,
         ]
-        super().__init__(command, f"{self._address}/readyz", directory / "kube-apiserver.log")
+        super().__init__(command, f"{self.address}/readyz", directory / "kube-apiserver.log")
 
     def start(self) -> None:
         """Start it with its etcd."""
@@ -145,9 +146,9 @@ class RealApiServer(ServerProcess):
 
     def answer(self, request: Request) -> Answer:
         """Send a request."""
-        headers = {**request.headers, "Authorization": f"Bearer {_TOKEN}"}
+        headers = {**request.headers, "Authorization": f"Bearer {ADMIN_TOKEN}"}
         sent = urllib.request.Request(  # noqa: S310 - a fixed address
-            f"{self._address}{request.path}", request.content, headers, method=request.method
+            f"{self.address}{request.path}", request.content, headers, method=request.method
         )
         try:
             with urllib.request.urlopen(sent, context=self._context, timeout=20) as found:  # noqa: S310
@@ -158,6 +159,8 @@ class RealApiServer(ServerProcess):
 
 class Owners(Open):
     """Treats each client as the owner of the server, who may do all but some verbs."""
+
+    policy_version = 0
 
     def __init__(self) -> None:
         self.forbidden: set[str] = set()

@@ -30,6 +30,12 @@ class AlwaysOn:
         """The audit log, None if there is none."""
         return self._access.audit
 
+    @property
+    def policy_version(self) -> int | None:
+        """Changes whenever the result of `check` can change."""
+        authorizer = self._access.authorizer
+        return None if authorizer is None else authorizer.version
+
     async def wait_until_ready(self) -> None:
         """Return when the tokens and roles are known."""
         await self._access.wait_until_ready()

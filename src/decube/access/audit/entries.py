@@ -13,7 +13,7 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from decube.access.audit.policy import Level, Stage
-from decube.access.audit.secrets import safe_body, safe_text
+from decube.access.audit.secrets import safe_body, safe_text, safe_uri
 from decube.access.permissions import Attributes
 from decube.access.users import User
 
@@ -23,6 +23,9 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     `status` is the HTTP status, for gRPC that of the same error. `request_body` and `response_body`
     are JSON. Pass them only if the log's level for the request has them.
+
+    `user` is the authenticated one, also if the request ran as `impersonated`. `forwarded_for` is
+    what the client or a proxy claims as the origin.
     """
 
     request_id: str
@@ -36,6 +39,11 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     stage: Stage = "response-complete"
     request_body: bytes = b""
     response_body: bytes = b""
+    impersonated: User | None = None
+    forwarded_for: str = ""
+    user_agent: str = ""
+    request_uri: str = ""
+    api_version: str = ""
 
 
 class _Line(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
@@ -63,9 +71,22 @@ class _Line(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     reason: str = ""
     request_body: msgspec.Raw | UnsetType = UNSET
     response_body: msgspec.Raw | UnsetType = UNSET
+    api_version: str = ""
+    subresource: str = ""
+    request_uri: str = ""
+    user_agent: str = ""
+    forwarded_for: str = ""
+    user_uid: str = ""
+    user_extra: dict[str, tuple[str, ...]] = {}
+    impersonated_user: str = ""
+    impersonated_groups: tuple[str, ...] = ()
+    impersonated_uid: str = ""
+    impersonated_extra: dict[str, tuple[str, ...]] = {}
 
 
 _ENCODER: Final = msgspec.json.Encoder()
+_NOBODY: Final = User(name="", method="anonymous")
+_HEADER_LENGTH_MAX, _URI_LENGTH_MAX = 1024, 8192
 _EVENTS: Final = {"response-started": "stream started", "response-complete": "request"}
 
 
@@ -82,7 +103,7 @@ def encode_entry(moment: datetime, entry: AuditEntry, level: Level) -> bytes:
 
 def _line_of(moment: datetime, entry: AuditEntry, level: Level) -> _Line:
     user, wanted = entry.user, entry.wanted
-    permission = wanted.permission
+    permission, impersonated = wanted.permission, entry.impersonated or _NOBODY
     return _Line(
         moment,
         "info",
@@ -106,6 +127,17 @@ def _line_of(moment: datetime, entry: AuditEntry, level: Level) -> _Line:
         safe_text(entry.reason) if entry.reason else "",
         safe_body(entry.request_body) if level >= Level.REQUEST else UNSET,
         safe_body(entry.response_body) if level >= Level.REQUEST_RESPONSE else UNSET,
+        api_version=entry.api_version,
+        subresource=permission.resource.partition("/")[2],
+        request_uri=safe_uri(entry.request_uri[:_URI_LENGTH_MAX]),
+        user_agent=entry.user_agent[:_HEADER_LENGTH_MAX],
+        forwarded_for=entry.forwarded_for[:_HEADER_LENGTH_MAX],
+        user_uid=user.uid,
+        user_extra=dict(user.extra),
+        impersonated_user=impersonated.name,
+        impersonated_groups=impersonated.groups,
+        impersonated_uid=impersonated.uid,
+        impersonated_extra=dict(impersonated.extra),
     )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from typing import Any, Final
+from urllib.parse import unquote_plus
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -49,6 +50,25 @@ def safe_body(body: bytes) -> msgspec.Raw | UnsetType:
 def safe_text(text: str) -> str:
     """Return a text with its known secrets masked."""
     return _SECRET_TEXT.sub(MASK, text)
+
+
+def safe_uri(uri: str) -> str:
+    """Return a path and query with known secrets masked, such as in the command of an `exec`."""
+    path, mark, query = uri.partition("?")
+    parameters, previous = [], ""
+    for parameter in query.split("&") if query else ():
+        name, _, encoded = parameter.partition("=")
+        value = unquote_plus(encoded)
+        # Each argument of a command is a parameter: `--password` and its value, or `TOKEN=value`.
+        variable, is_assignment, _ = value.partition("=")
+        is_secret = (
+            _is_secret(name)
+            or not safe_text(f"{previous} {value}").endswith(f" {value}")
+            or (name == "command" and is_assignment and _is_secret(variable))
+        )
+        parameters.append(f"{name}={MASK}" if is_secret else parameter)
+        previous = value
+    return f"{safe_text(path)}{mark}{'&'.join(parameters)}"
 
 
 def _masked(value: Any) -> Any:  # noqa: ANN401 - what JSON holds

@@ -103,6 +103,15 @@ class Authorizer:
         await self._built_in.wait_until_complete()
         await self._freshness.wait_until_confirmed()
 
+    @property
+    def version(self) -> int | None:
+        """Changes whenever a decision can change. None while the policies are too old."""
+        try:
+            self._freshness.check()
+        except Unavailable:
+            return None
+        return self.policies.changes
+
     def check(self, user: User, wanted: Attributes) -> None:
         """Raise `Denied` if a user may not do something; it names a role that would allow it.
 

@@ -127,6 +127,7 @@ class OrchestratorPart(Part):
             Task("kubernetes-policy-addresses", self._addresses.run),
             Task("kubernetes-readiness", self._readiness.run),
             Task("kubernetes-servers", self.servers.run),
+            Task("kubernetes-open-streams", self.api.streams.run),
         )
 
     async def wait_until_ready(self) -> None:

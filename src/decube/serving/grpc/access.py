@@ -18,6 +18,7 @@ from decube.kit.errors import DecubeError, Denied, Unauthenticated, answer_of
 from decube.kit.ids import RandomIds
 from decube.serving.caller import Caller
 from decube.serving.grpc.messages import json_of
+from decube.serving.open_streams import Permit
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -105,9 +106,10 @@ class Admitted:
         self._is_public = declared.permission == PUBLIC
         self._wanted = _attributes_of(declared, request)
         self._request = request
+        self._context = context
         self._request_id = _IDS.request_id()
         self._began_s = _CLOCK.monotonic_s()
-        self.caller = Caller(_authorization(context), _address(context), self.check)
+        self.caller = Caller(_metadata(context, "authorization"), _address(context), self.check)
         self.certificate: bytes | None = None
         self.is_allowed = self.is_stream = False
         self.status, self.reason = _OK, ""
@@ -127,6 +129,10 @@ class Admitted:
         elif self._mode is not None:
             caller.user = await self._mode.admit(presented, self._wanted)
             self._mode.check(caller.user, self._wanted)
+
+    def permit(self) -> Permit:
+        """Return how a stream is revalidated. Equal calls of one client share their checks."""
+        return Permit((self.caller.authorization, self.certificate, self._wanted), self.check)
 
     def record(self, stage: Stage = "response-complete") -> None:
         """Write an audit entry, if there is a log."""
@@ -150,6 +156,7 @@ class Admitted:
                 reason=self.reason or _reason_in(self.response),
                 duration_s=_CLOCK.monotonic_s() - self._began_s,
                 stage=stage,
+                user_agent=_metadata(self._context, "user-agent"),
                 request_body=request_body,
                 response_body=response_body,
             )
@@ -182,9 +189,9 @@ def _reason_in(response: Message | None) -> str:
     return error or ("" if getattr(response, "deleted", True) else ABSENT)
 
 
-def _authorization(context: ServicerContext[Any, Any]) -> str:
+def _metadata(context: ServicerContext[Any, Any], wanted: str) -> str:
     for name, value in context.invocation_metadata() or ():
-        if name == "authorization":
+        if name == wanted:
             return value.decode("latin-1") if isinstance(value, bytes) else value
     return ""
 

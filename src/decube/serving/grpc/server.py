@@ -11,6 +11,7 @@ from grpc_health.v1 import health
 from grpc_reflection.v1alpha import reflection
 
 from decube.kit.addresses import Address
+from decube.kit.clock import SystemClock
 from decube.serving.grpc.access import GrpcAccess
 from decube.serving.grpc.health import ServingHealth
 from decube.serving.grpc.metrics import GrpcMetrics
@@ -18,6 +19,7 @@ from decube.serving.grpc.service import Services, services_of
 from decube.serving.grpc.tls import server_credentials
 from decube.serving.grpc.unknown import UnknownCalls
 from decube.serving.listening import listen_on
+from decube.serving.open_streams import OpenStreams
 
 if TYPE_CHECKING:
     from decube.serving.grpc.dependencies import GrpcDependencies, GrpcOptions
@@ -32,11 +34,11 @@ class GrpcServer:
         self._options = dependencies.options
         self._address = dependencies.options.listen
         self._stopping = asyncio.Event()
-        services = Services(
-            GrpcMetrics(dependencies.metrics),
-            GrpcAccess(dependencies.guard, dependencies.guarded_mode),
-            self._stopping,
-        )
+        self._streams = OpenStreams(SystemClock())
+        self._checking: asyncio.Task[None] | None = None
+        access = GrpcAccess(dependencies.guard, dependencies.guarded_mode)
+        metrics = GrpcMetrics(dependencies.metrics)
+        services = Services(metrics, access, self._streams, self._stopping)
         calls = services_of(
             {name: call for part in dependencies.parts for name, call in part.grpc().items()}
         )
@@ -63,6 +65,7 @@ class GrpcServer:
         await server.start()
         await self._health.start()
         self._server = server
+        self._checking = asyncio.create_task(self._streams.run(), name="grpc-open-streams")
         return self._address
 
     async def stop(self, timeout_s: float = 10.0) -> None:
@@ -72,6 +75,8 @@ class GrpcServer:
         self._stopping.set()
         await self._health.stop()
         await self._server.stop(grace=timeout_s)
+        if self._checking is not None:
+            self._checking.cancel()
         self._server = None
 
     def _bind(self, server: grpc.aio.Server) -> int:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
     from decube.serving.grpc.access import Admitted, GrpcAccess
     from decube.serving.grpc.metrics import GrpcMetrics, MethodMetrics
+    from decube.serving.open_streams import OpenStreams
     from decube.serving.part import Call, CallWithCaller, CallWithContext, GrpcCall, Stream
 
 SERVICE_NAME: Final = DESCRIPTOR.services_by_name["DeCubeService"].full_name
@@ -46,7 +47,14 @@ def services_of(calls: Mapping[str, GrpcCall]) -> dict[str, dict[str, GrpcCall]]
 class Services:
     """Makes the handlers of calls. Streams end when `stopping` is set."""
 
-    def __init__(self, metrics: GrpcMetrics, access: GrpcAccess, stopping: asyncio.Event) -> None:
+    def __init__(
+        self,
+        metrics: GrpcMetrics,
+        access: GrpcAccess,
+        streams: OpenStreams,
+        stopping: asyncio.Event,
+    ) -> None:
+        self._streams = streams
         self._metrics = metrics
         self._access = access
         self._stopping = stopping
@@ -127,7 +135,8 @@ class Services:
             admitted.is_stream = True
             admitted.record("response-started")
             messages = cast("Stream", declared.run)(request, admitted.caller)
-            await send_stream(messages, context.write, admitted.check, self._stopping)
+            revocation = self._streams.add(admitted.permit())
+            await send_stream(messages, context.write, admitted.check, revocation, self._stopping)
 
 
 async def _run(

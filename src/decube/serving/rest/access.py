@@ -6,6 +6,7 @@ decides after the route; requests to open routes then only pass checks of attrib
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.access.guard import ABSENT, Presented
@@ -13,12 +14,14 @@ from decube.access.guarded_mode import is_open
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Unauthenticated
+from decube.serving.open_streams import Permit
 from decube.serving.rest.answers import json_answer
-from decube.serving.rest.clients import address_of, certificate_of, is_owner
+from decube.serving.rest.clients import address_of, certificate_of, facts_of, is_owner
 from decube.serving.rest.errors import REFUSAL_KEY, REQUEST_ID_KEY
 from decube.serving.rest.headers import HEADERS_KEY
 from decube.serving.rest.permissions import PERMISSION, attributes_of
 from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.web_session import check_session, session_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -106,6 +109,7 @@ class RestAccess:
 
         Raises like `identify` and `authorize`.
         """
+        await check_session(scope)
         if not self._guard.is_on:
             return
         state = scope["state"]
@@ -113,6 +117,17 @@ class RestAccess:
             raise Unauthenticated("access control was turned on: send the request again")
         await self.identify(scope, state[HEADERS_KEY])
         self._check(scope)
+
+    def permit_of(self, scope: Scope) -> Permit:
+        """Return how a stream is revalidated. Equal requests of one client share their checks."""
+        state = scope["state"]
+        credential = (
+            state[HEADERS_KEY].get(b"authorization"),
+            session_of(scope),
+            *facts_of(scope).items(),
+            state.get(_WANTED_KEY),
+        )
+        return Permit(credential, partial(self.recheck, scope))
 
     def _check(self, scope: Scope) -> None:
         state = scope["state"]
@@ -151,6 +166,7 @@ class RestAccess:
                 reason=ABSENT if body == _NOT_DELETED else state.get(REFUSAL_KEY, ""),
                 duration_s=duration_s,
                 stage=stage,
+                user_agent=state.get(HEADERS_KEY, {}).get(b"user-agent", b"").decode("latin-1"),
                 request_body=state.get(_BODY_KEY, b"") if is_allowed else b"",
                 response_body=body if has_body else b"",
             )

@@ -26,6 +26,7 @@ from decube.serving.rest.headers import HEADERS_KEY, join_repeated
 from decube.serving.rest.hosts import HostCheck
 from decube.serving.rest.metrics import RestMetrics
 from decube.serving.rest.stream_socket import StreamSocket
+from decube.serving.rest.web_session import set_session
 from decube.serving.rest.websocket import check_origin, is_websocket, with_headers_of_page
 
 if TYPE_CHECKING:
@@ -45,8 +46,6 @@ if TYPE_CHECKING:
     from decube.serving.rest.dependencies import RestDependencies
     from decube.serving.rest.direct import DirectRoutes
 
-SESSION_KEY: Final = "decube.web-session"
-"""Where the state of a request has the token of the web page that sent it."""
 _REQUEST_ID: Final = re.compile(rb"[A-Za-z0-9._~+/=-]{1,128}")
 _ALL_METHODS: Final = (b"allow", b"GET, HEAD, POST, PUT, DELETE, OPTIONS")
 _NO_CONTENT: Final = 204
@@ -136,7 +135,7 @@ class Front:
             return scope
         token = headers.pop(b"authorization")
         credential = await self._web_sessions.find(token)
-        scope["state"][SESSION_KEY] = token
+        set_session(scope, self._web_sessions, token)
         if credential.authorization:
             headers[b"authorization"] = credential.authorization
         return {**with_facts(scope, credential.facts), "headers": list(headers.items())}
@@ -209,8 +208,8 @@ class _Exchange:
         elif message["type"] == "http.response.body":
             if not self.is_stream:
                 self.body = b"" if message.get("more_body") else message["body"]
-            elif message.get("more_body"):
-                # An idle stream sends empty pieces for this check.
+            if message.get("more_body"):
+                # Downloads are checked too. A revoked stream sends an empty piece for this check.
                 await self._recheck()
         await self._send(message)
 

@@ -9,16 +9,17 @@ from typing import TYPE_CHECKING
 from decube.serving.rest.connection import call_when_gone, is_gone
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from litestar.types import Scope
 
+    from decube.serving.open_streams import Revocation
     from decube.serving.rest.drain import Drain
 
 
 @contextmanager
-def until_over(scope: Scope, drain: Drain) -> Iterator[None]:
-    """Leave the block when the client disconnects or the server stops.
+def interruptible() -> Iterator[Callable[[], None]]:
+    """Yield a function that ends the block, and does nothing after it.
 
     The current task is cancelled for this, and continues after the block, like at a timeout.
     """
@@ -31,16 +32,25 @@ def until_over(scope: Scope, drain: Drain) -> Iterator[None]:
             is_over = True
             task.cancel()
 
-    call_when_gone(scope, end)
-    if is_gone(scope):
-        # Not immediately: only a task that waits can be cancelled at a known place.
-        asyncio.get_running_loop().call_soon(end)
     try:
-        with drain.calls(end):
-            yield
+        yield end
     except asyncio.CancelledError:
         if not is_over or task is None or task.uncancel():
             raise
     finally:
         is_active = False
-        call_when_gone(scope, None)
+
+
+@contextmanager
+def until_over(scope: Scope, drain: Drain, revocation: Revocation) -> Iterator[None]:
+    """Leave the block when the client disconnects or loses its access, or the server stops."""
+    with interruptible() as end, drain.calls(end):
+        revocation.add_done_callback(lambda _: end())
+        call_when_gone(scope, end)
+        if is_gone(scope):
+            # Not immediately: only a task that waits can be cancelled at a known place.
+            asyncio.get_running_loop().call_soon(end)
+        try:
+            yield
+        finally:
+            call_when_gone(scope, None)

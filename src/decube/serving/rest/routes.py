@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
     from litestar.types import ASGIApp, Scope
 
+    from decube.serving.open_streams import Revocation
     from decube.serving.rest.drain import Drain
     from decube.serving.rest.operations import Operation, Schema
 
@@ -26,7 +27,7 @@ async def always_allowed(_: Scope) -> None:
     """Allow a request to continue, as without access control."""
 
 
-def never_refused(_: Scope) -> asyncio.Future[None]:
+def never_refused(_: Scope) -> Revocation:
     """Return a future for a stream that access control does not end."""
     return asyncio.get_running_loop().create_future()
 
@@ -37,13 +38,13 @@ class RestStreams:
 
     Handlers that wait call `recheck` before they answer. It raises `Unauthenticated` or `Denied` if
     the user may not do this any more. The pieces of an endless response need no such call, but it
-    also waits for its `refusal_of`; see `open_streams`.
+    also waits for its `refusal_of`; see `serving.open_streams`.
     """
 
     drain: Drain
     bookmark_interval_s: float
     recheck: Callable[[Scope], Awaitable[None]] = always_allowed
-    refusal_of: Callable[[Scope], asyncio.Future[None]] = never_refused
+    refusal_of: Callable[[Scope], Revocation] = never_refused
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

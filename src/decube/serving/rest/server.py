@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.access import RestAccess
 from decube.serving.rest.app import create_app
 from decube.serving.rest.direct import DirectRoutes
 from decube.serving.rest.drain import Drain
 from decube.serving.rest.front import Front
 from decube.serving.rest.listener import HttpListener, ListenerOptions
-from decube.serving.rest.open_streams import OpenStreams
 from decube.serving.rest.protocol import Bounds
 from decube.serving.rest.routes import RestStreams
 
@@ -44,12 +44,12 @@ class RestServer:
         """Listen and serve. Raises `OSError` if the address is not available."""
         options = self._dependencies.options
         access = RestAccess(self._dependencies.guard, self._dependencies.guarded_mode)
-        open_streams = OpenStreams(access, self._dependencies.clock)
+        open_streams = OpenStreams(self._dependencies.clock)
         streams = RestStreams(
             drain=self._drain,
             bookmark_interval_s=options.bookmark_interval_s,
             recheck=access.recheck,
-            refusal_of=open_streams.refusal_of,
+            refusal_of=lambda scope: open_streams.add(access.permit_of(scope)),
         )
         routes = [found for part in self._dependencies.parts if (found := part.rest(streams))]
         handlers = [handler for part in routes for handler in part.handlers]

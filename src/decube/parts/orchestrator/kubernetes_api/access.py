@@ -9,20 +9,23 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.access.authorization.rules import ALL
 from decube.access.guard import Presented
 from decube.access.permissions import Attributes, Permission
-from decube.access.users import OWNER, User
+from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.identity.join_tokens import is_join_token
+from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.kubernetes_api.impersonation import HEADERS, impersonated
 from decube.parts.orchestrator.resources.errors import Refused, denial, forbidden
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.serving.open_streams import Permit
 from decube.serving.rest.clients import address_of, certificate_of, is_owner
+from decube.serving.rest.web_session import check_session, session_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from litestar.types import Scope
 
-    from decube.access.guard import Guard
+    from decube.access.always_on import AlwaysOn
     from decube.access.permissions import Verb
     from decube.parts.orchestrator.identity.account_tokens import AccountTokens
     from decube.parts.orchestrator.kubernetes_api.incoming import Incoming
@@ -37,6 +40,8 @@ _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
+_SESSIONS: Final = ("attach", "exec", "portforward")
+"""A WebSocket begins with GET, but the permission to read does not allow these."""
 _EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
 _ONE_NAME: Final = re.compile(r"metadata\.name==?([^=]+)")
 
@@ -44,18 +49,15 @@ _ONE_NAME: Final = re.compile(r"metadata\.name==?([^=]+)")
 class Access:
     """The guard, for requests of Kubernetes' clients."""
 
-    def __init__(self, guard: Guard, accounts: AccountTokens, nodes: NodeAccess) -> None:
+    def __init__(self, guard: AlwaysOn, accounts: AccountTokens, nodes: NodeAccess) -> None:
         self._guard = guard
         self._nodes = nodes
         self._accounts = accounts
 
     async def user_of(self, request: Incoming) -> User:
         """Authenticate a request, and set and return its `user`. Raises `Refused`."""
-        authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
-        certificate = None if authorization else certificate_of(scope)
-        presented = Presented(authorization, certificate, address_of(scope))
         try:
-            user = OWNER if is_owner(scope) else await self._user_of(presented)
+            user = await self._authenticate(_presented(request))
         except Unauthenticated as error:
             raise Refused("Unauthorized", error.message) from error
         request.user = user
@@ -64,8 +66,34 @@ class Access:
             request.impersonator = user
         return request.user
 
-    async def _user_of(self, presented: Presented) -> User:
-        """Return the service account or another user. Raises `Unauthenticated`."""
+    def permit_of(self, request: Incoming) -> Permit:
+        """Return how a long response to an authorized request is revalidated."""
+        scope, presented = cast("Scope", request.scope), _presented(request)
+        user = request.user or ANONYMOUS
+        registration = self._nodes.registration_of(user)
+
+        async def authenticate() -> object:
+            await check_session(scope)
+            await self._authenticate(presented)
+            return self._guard.policy_version, self._nodes.version_of(user)
+
+        def authorize() -> None:
+            if registration and registration != self._nodes.registration_of(user):
+                raise Denied(f'node "{node_of(user)}" was deleted')
+            try:
+                if request.impersonator is not None:
+                    impersonated(self._guard, request.impersonator, request)
+                if request.target is not None:
+                    self.check_request(user, request.target, request.query)
+            except Refused as error:
+                raise Denied(error.message) from error
+
+        return Permit((presented, session_of(scope), user), authenticate, authorize)
+
+    async def _authenticate(self, presented: Presented | None) -> User:
+        """Return the owner, a service account or another user. Raises `Unauthenticated`."""
+        if presented is None:
+            return OWNER
         scheme, _, token = presented.authorization.partition(" ")
         if scheme.lower() == "bearer":
             identified = await self._accounts.identify(token.strip())
@@ -74,6 +102,12 @@ class Access:
         found = self._guard.authenticate(presented)
         return found if isinstance(found, User) else await found
 
+    def check_request(self, user: User, target: Target, query: Mapping[str, str]) -> None:
+        """Check all permissions that the path and query of a request need. Raises `Refused`."""
+        self.check(user, target, query)
+        if target.verb == "get" and target.subresource in _SESSIONS:
+            self.check(user, target._replace(verb="create"))
+
     def check(self, user: User, target: Target, query: Mapping[str, str] | None = None) -> None:
         """Check a request for objects. Raises `Refused`."""
         kind = target.kind
@@ -81,7 +115,7 @@ class Access:
             return
         part = f"/{target.subresource}" if target.subresource else ""
         permission = Permission(cast("Verb", target.verb), f"{kind.resource}{part}", kind.group)
-        name = target.name or _selected_name(target, query)
+        name = target.name or selected_name(target.verb, query)
         # A namespace is in itself, so its own roles can allow to read it.
         namespace = target.name if kind.title == "namespaces" else target.namespace
         action = Attributes(permission, namespace, name)
@@ -129,9 +163,18 @@ class Access:
             raise Refused("Forbidden", text) from error
 
 
-def _selected_name(target: Target, query: Mapping[str, str] | None) -> str:
+def _presented(request: Incoming) -> Presented | None:
+    """Return the credential of a request; None for the owner's socket, which needs none."""
+    authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
+    if is_owner(scope):
+        return None
+    certificate = None if authorization else certificate_of(scope)
+    return Presented(authorization, certificate, address_of(scope))
+
+
+def selected_name(verb: str, query: Mapping[str, str] | None) -> str:
     """Return the name of the only object that a list or watch can have, "" if there is none."""
-    if not query or target.verb not in ("list", "watch"):
+    if not query or verb not in ("list", "watch"):
         return ""
     selector = query.get("fieldSelector", "")
     if "\\" in selector:

@@ -59,6 +59,11 @@ def refusal(error: Refused) -> Answer:
     return answer
 
 
+def error_event(error: Refused) -> bytes:
+    """Return the last line of a watch that fails."""
+    return msgspec.json.encode({"type": "ERROR", "object": error.status()}) + b"\n"
+
+
 def with_warnings(answer: Answer, warnings: Iterable[str]) -> Answer:
     """Add texts that clients show."""
     for warning in warnings:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.parts.orchestrator.kubernetes_api.request import Target
+    from decube.parts.orchestrator.resources.options import WriteOptions
 
     Receive = Callable[[], Awaitable[dict[str, Any]]]
 
@@ -35,6 +36,9 @@ class Incoming:
         """The name of the object for the audit log, if the path lacks it."""
         self.target: Target | None = None
         """What the request is about, once its user is known."""
+        self.write_options: WriteOptions | None = None
+        self.content = b""
+        """The body of a write, once it was read."""
         # The last one of each name.
         self._fields = dict(scope["headers"])
         self._at_end: ExitStack | None = None

@@ -165,10 +165,12 @@ async def pass_on(link: Link, scope: Scope, send: Send) -> None:
         tasks = {
             asyncio.create_task(one, name="link") for one in (_pass_down(link, send), pass_up())
         }
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
         break_off(litestar)
     finally:
         link.close()
@@ -180,11 +182,11 @@ async def _pass_down(link: Link, send: Send) -> None:
     try:
         while True:
             reading = asyncio.create_task(link.read(), name="link-read")
-            await asyncio.wait({over, reading}, return_when=asyncio.FIRST_COMPLETED)
-            if not reading.done():
-                reading.cancel()
-                return
-            if not (data := reading.result()):
+            try:
+                await asyncio.wait({over, reading}, return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                is_unfinished = reading.cancel()
+            if is_unfinished or not (data := reading.result()):
                 return
             await send({"type": _BODY, "body": data, "more_body": True})
     finally:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
 
 _PODS: Final = kind_of("v1", "Pod")
+_NODES: Final = kind_of("v1", "Node")
 _ATTACHMENTS: Final = kind_of("storage.k8s.io/v1", "VolumeAttachment")
 _READS: Final = ("get", "list", "watch")
 _LEASES: Final = "kube-node-lease"
@@ -88,6 +89,19 @@ class NodeAccess:
         if target.kind is _ATTACHMENTS:
             return target.verb == "get" and self._is_attached_here(node, target)
         return _is_general(target) or _is_own(node, target) or self._is_needed(node, target, query)
+
+    def registration_of(self, user: User) -> int:
+        """Return the revision that created the Node of an agent; 0 without one."""
+        node = node_of(user)
+        entry = self._feeds.of(_NODES).cache.get(_NODES.key("", node)) if node else None
+        return 0 if entry is None else entry.row.create_revision
+
+    def version_of(self, user: User) -> int:
+        """Return a value that changes when an agent can lose access: with its Node or its pods."""
+        if not (node := node_of(user)):
+            return 0
+        pods = self._feeds.of(_PODS).cache.select("node", node)
+        return hash((self.registration_of(user), *[pod.row.create_revision for pod in pods]))
 
     def _is_attached_here(self, node: str, target: Target) -> bool:
         entry = self._feeds.of(_ATTACHMENTS).cache.get(_ATTACHMENTS.key(*target.place))

@@ -7,7 +7,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
-from decube.parts.orchestrator.kubernetes_api.answers import Answer, Pieces, json_answer
+from decube.parts.orchestrator.kubernetes_api.answers import (
+    Answer,
+    Pieces,
+    error_event,
+    json_answer,
+)
 from decube.parts.orchestrator.kubernetes_api.limits import Limit
 from decube.parts.orchestrator.kubernetes_api.lists import list_answer
 from decube.parts.orchestrator.kubernetes_api.parameters import check_list_options
@@ -119,7 +124,7 @@ class Reads:
         try:
             subscription = await feed.open(target.namespace, lines.selection, seen)
         except Refused as error:
-            return Pieces(_only(lines.error(error)), is_endless=True)
+            return Pieces(_only(error_event(error)), is_endless=True)
         request.at_end.callback(feed.close, target.namespace, lines.selection, subscription)
 
         async def events() -> AsyncGenerator[bytes]:
@@ -131,7 +136,7 @@ class Reads:
                 changes = await subscription.next(min(left_s, _BOOKMARK_S))
                 if subscription.is_over:
                     reason = "the changes were not read in time: list again"
-                    yield lines.error(Refused("Expired", reason))
+                    yield error_event(Refused("Expired", reason))
                     return
                 if not changes and query.flag("allowWatchBookmarks"):
                     yield lines.bookmark(feed.revision)
@@ -172,7 +177,7 @@ class _Lines:
                 return await self._of_converted(changes.pop(0))
             except Refused as error:
                 self.has_failed = True
-                return self.error(error)
+                return error_event(error)
         lines: list[bytes] = []
         count = size = 0
         while count < len(changes) and size < _PIECE_BYTES:
@@ -230,9 +235,6 @@ class _Lines:
             item = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
             item |= {"columnDefinitions": None, "rows": rows}
         return msgspec.json.encode({"type": "BOOKMARK", "object": item}) + b"\n"
-
-    def error(self, error: Refused) -> bytes:
-        return msgspec.json.encode({"type": "ERROR", "object": error.status()}) + b"\n"
 
 
 async def _only(line: bytes) -> AsyncGenerator[bytes]:

@@ -78,8 +78,6 @@ _READY: Final = "/readyz"
 _HEALTH: Final = ("/healthz", "/livez", _READY)
 _TEXT: Final = b"text/plain; charset=utf-8"
 _CREATED, _NOT_READY = 201, 500
-_SESSIONS: Final = ("attach", "exec", "portforward")
-"""A WebSocket begins with GET, but the permission to read does not allow these."""
 _DEPRECATED: Final = {
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
 }
@@ -113,9 +111,9 @@ class Routes:
         accounts = AccountTokens(token_key, known, clock)
         self._token_key = token_key
         self._token_requests = TokenRequests(token_key, known, clock, RandomIds())
-        self._access = Access(guard, accounts, NodeAccess(feeds))
+        self.access = Access(guard, accounts, NodeAccess(feeds))
         self._grants = Grants(guard, resources, known)
-        self._joining = Joining(self._access, certificates, resources, known, clock)
+        self._joining = Joining(self.access, certificates, resources, known, clock)
         self._reviews = Reviews(guard, accounts)
         self._discovery = Discovery(feeds.catalogue)
         self._reads = Reads(store, feeds, known, clock, limits)
@@ -133,19 +131,19 @@ class Routes:
             return found
         if request.path.startswith(JOINING):
             return await self._about_nodes(request)
-        user = await self._access.user_of(request)
+        user = await self.access.user_of(request)
         target = target_of(self._catalogue, request.method, request.path, request.query)
         if target is None:
             # It can be about a definition that has just been created.
             await self._definitions.catch_up(await self._resources.revision())
             target = target_of(self._catalogue, request.method, request.path, request.query)
         if target is None:
-            self._access.check_path(user, request)
+            self.access.check_path(user, request)
             return self._about_api(request)
         request.target = target
-        self._access.check(user, target, request.query)
+        self.access.check_request(user, target, request.query)
         if target.subresource in OF_AGENTS:
-            return await self._connect(target, request, user)
+            return await self._containers.answer(target, request)
         if is_about_usage(target):
             return await self._metrics.answer(target, request)
         if not is_review(target):
@@ -163,32 +161,29 @@ class Routes:
     async def _about_nodes(self, request: Incoming) -> Answer | Pieces | Stream:
         """Answer agents, and machines that want to join."""
         if request.path.startswith(AGENTS):
-            user = await self._access.user_of(request)
+            user = await self.access.user_of(request)
             return await self._containers.serve_agent(user, request)
         return await self._joining.answer(request)
-
-    async def _connect(self, target: Target, request: Incoming, user: User) -> Stream:
-        if target.verb == "get" and target.subresource in _SESSIONS:
-            self._access.check(user, target._replace(verb="create"))
-        return await self._containers.answer(target, request)
 
     def _write_options(self, target: Target, request: Incoming, user: User) -> WriteOptions:
         """Return the options of a write, with the permission checks that need its content."""
         options = write_options(target, request.query, request.header(b"user-agent"))
         options.user = user
-        options.check_create = lambda: self._access.check(user, target._replace(verb="create"))
+        request.write_options = options
+        options.check_create = lambda: self.access.check(user, target._replace(verb="create"))
         if target.kind.group == ROLES and ADMINISTRATORS not in user.groups:
             options.check_grant = partial(self._grants.check, user)
         elif target.kind.title == "secrets":
-            options.check_grant = partial(self._access.check_secret, user)
+            options.check_grant = partial(self.access.check_secret, user)
         return options
 
     async def _write(self, target: Target, request: Incoming, user: User) -> Answer | Pieces:
         content, content_type = await request.body(), request.header(b"content-type")
+        request.content = content
         options = self._write_options(target, request, user)
         if target.subresource == "approval":
             stored = await self._resources.get(target.kind, *target.place)
-            self._access.check_approval(user, stored)
+            self.access.check_approval(user, stored)
         if target.subresource == "scale":
             return await self._scaling.change(target, content, content_type, options)
         if target.subresource == "eviction":

@@ -119,15 +119,18 @@ class Writes:
         if target.subresource == "binding" or kind.resource == "bindings":
             # The old form names the pod only in the body.
             pod = target.name or item.get("metadata", {}).get("name", "")
-            if target.subresource:
-                place(target.kind, item, *target.place)
-                await self._resources.review_part(kind, item, options)
+            place(kind, item, target.namespace, pod)
+            options.created_name = pod
+            await self._resources.review_part(kind, item, options)
             await self._resources.bind((target.namespace, pod), item, options)
             return json_answer(_SUCCESS, _CREATED)
         place(kind, item, target.namespace or "default")
         if kind.title == "nodes":
             item = keep_pods_away(item)
-        return json_answer(await self._resources.create(kind, item, options), _CREATED)
+        options.created_name = str(item["metadata"].get("name") or "")
+        created = await self._resources.create(kind, item, options)
+        options.created_name = created["metadata"]["name"]
+        return json_answer(created, _CREATED)
 
     async def _update(self, target: Target, item: Object, options: WriteOptions) -> Answer:
         kind = target.kind

@@ -20,7 +20,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     `subresource` is the part of the object that is written. `is_applied`: the object has its
     managed fields already. `is_forced`: an apply takes fields from other managers. `check_create`
     raises `Refused` if an apply must not create the object, and `check_grant` if the user must not
-    write this role, binding or credential in place of the stored one.
+    write this role, binding or credential in place of the stored one. `created_name` gets the name
+    of a new object for the audit log, also if it is rejected.
     """
 
     user: User | None = None
@@ -34,6 +35,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     check_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = None
     warnings: list[str] = msgspec.field(default_factory=list)
     faults: list[str] = msgspec.field(default_factory=list)
+    created_name: str = ""
 
 
 class DeleteOptions(msgspec.Struct, kw_only=True):

@@ -51,8 +51,9 @@ class LiveRoutes:
 
     async def _stream(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002
         await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
+        revocation = self._streams.refusal_of(scope)
         try:
-            with until_over(scope, self._streams.drain):
+            with until_over(scope, self._streams.drain, revocation):
                 async with aclosing(self._live.lines()) as lines:
                     async for line in lines:
                         body = _encode_lines([line])
@@ -62,4 +63,6 @@ class LiveRoutes:
             pass
         except Exception:  # noqa: BLE001 - the status was already sent
             _log.exception("a stream for the web page failed")
+        finally:
+            revocation.cancel()
         await send({"type": "http.response.body", "body": b"", "more_body": False})

@@ -18,11 +18,11 @@ from decube.serving.rest.answers import Answer, json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.clients import facts_of
 from decube.serving.rest.errors import Problem
-from decube.serving.rest.front import SESSION_KEY
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import IS_PUBLIC, needs
 from decube.serving.rest.queries import read_query
 from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.web_session import session_of
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -75,7 +75,7 @@ class WebRoutes:
     async def create_code(self, scope: Scope) -> ASGIApp:
         """Return a code for a page that is to act as the user of this request."""
         read_query(scope, ())
-        if SESSION_KEY in scope["state"]:
+        if session_of(scope) is not None:
             raise Denied("a web page cannot sign in another one: run `decube login --web`")
         facts = facts_of(scope)
         authorization = headers_of(scope).get(b"authorization", b"")
@@ -101,7 +101,7 @@ class WebRoutes:
     async def sign_out(self, scope: Scope) -> ASGIApp:
         """End the session of this request."""
         read_query(scope, ())
-        token = scope["state"].get(SESSION_KEY)
+        token = session_of(scope)
         if token is not None:
             self._sessions.close(token)
         return json_answer(_OK, Deleted(token is not None))

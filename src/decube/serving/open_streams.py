@@ -1,0 +1,157 @@
+"""Ends the streams of users who lost their credential or permission, also idle ones.
+
+One task revalidates all streams of a listener twice a second. Streams are grouped by credential, so
+a round costs one authentication for each credential, however many watches it has:
+
+    authenticate the group  ->  rejected:        end all its streams
+                            ->  another result:  authorize each of its streams again
+                            ->  the same result: authorize only the new ones
+
+A server that cannot check permissions does not learn of revocations either. Its streams survive a
+short interruption, and then end as well.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import structlog
+
+from decube.kit.errors import DecubeError, Denied, Exhausted, Internal, Unauthenticated
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Hashable, Iterator
+
+    from decube.kit.clock import Clock
+
+INTERVAL_S: Final = 0.5
+"""With the time in which servers learn of a change, it is less than a second."""
+UNCHECKED_S_MAX: Final = 5.0
+_WORKERS_MAX: Final = 16
+"""Authentications can wait: a standby asks its primary, and a cache miss reads the store."""
+_CHECKS_PER_YIELD: Final = 200
+_REJECTIONS: Final = (Denied, Exhausted, Unauthenticated)
+_log = structlog.get_logger("decube.access")
+
+
+class Permit(NamedTuple):
+    """How to revalidate a stream. The functions raise `DecubeError`.
+
+    Permits with equal `credential` share one call of `authenticate`. It returns a value that
+    changes whenever the result of `authorize` can change, such as the version of the roles.
+    """
+
+    credential: Hashable
+    authenticate: Callable[[], Awaitable[object]]
+    authorize: Callable[[], None] = lambda: None
+
+
+Revocation = asyncio.Future[DecubeError]
+"""Gets the reason when a stream has to end."""
+
+
+@dataclass(slots=True)
+class _Group:
+    """The streams of one credential. `due` has those to authorize, with the time since when."""
+
+    permits: dict[Revocation, Permit] = field(default_factory=dict)
+    due: dict[Revocation, float] = field(default_factory=dict)
+    version: object = None
+    is_being_checked: bool = False
+
+
+class OpenStreams:
+    """The streams of a listener. `run` revalidates them until it is cancelled."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._groups: dict[Hashable, _Group] = {}
+        self._has_streams = asyncio.Event()
+        self._checks = 0
+
+    def add(self, permit: Permit) -> Revocation:
+        """Revalidate a stream until the returned future is done. Cancel that at the end."""
+        revocation: Revocation = asyncio.get_running_loop().create_future()
+        group = self._groups.get(permit.credential)
+        if group is None:
+            group = self._groups[permit.credential] = _Group()
+        group.permits[revocation] = permit
+        group.due[revocation] = self._clock.monotonic_s()
+        revocation.add_done_callback(lambda _: self._remove(permit.credential, revocation))
+        self._has_streams.set()
+        return revocation
+
+    def _remove(self, credential: Hashable, revocation: Revocation) -> None:
+        group = self._groups[credential]
+        del group.permits[revocation]
+        group.due.pop(revocation, None)
+        if not group.permits:
+            del self._groups[credential]
+        if not self._groups:
+            self._has_streams.clear()
+
+    async def run(self) -> None:
+        """Start a round at each interval. A check that waits does not delay the next round."""
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                await self._has_streams.wait()
+                await self._clock.sleep(INTERVAL_S)
+                groups = iter(list(self._groups.values()))
+                for _ in range(min(len(self._groups), _WORKERS_MAX)):
+                    tasks.create_task(self._check_groups(groups), name="open-streams")
+
+    async def _check_groups(self, groups: Iterator[_Group]) -> None:
+        for group in groups:
+            if group.is_being_checked or not group.permits:
+                continue
+            group.is_being_checked = True
+            try:
+                await self._check_group(group)
+            except Exception:  # noqa: BLE001 - one defect must not end all checks
+                _log.exception("cannot revalidate a stream")
+                for revocation in group.permits:
+                    _end(revocation, Internal("internal error: see the server's log"))
+            group.is_being_checked = False
+            await self._count_check()
+
+    async def _check_group(self, group: _Group) -> None:
+        try:
+            version = await next(iter(group.permits.values())).authenticate()
+        except DecubeError as error:
+            self._make_all_due(group)
+            for revocation in group.permits:
+                self._fail(group, revocation, error)
+            return
+        if version != group.version:
+            group.version = version
+            self._make_all_due(group)
+        for revocation in list(group.due):
+            if revocation.done():
+                continue
+            try:
+                group.permits[revocation].authorize()
+                del group.due[revocation]
+            except DecubeError as error:
+                self._fail(group, revocation, error)
+            await self._count_check()
+
+    def _make_all_due(self, group: _Group) -> None:
+        group.due = dict.fromkeys(group.permits, self._clock.monotonic_s()) | group.due
+
+    def _fail(self, group: _Group, revocation: Revocation, error: DecubeError) -> None:
+        unchecked_s = self._clock.monotonic_s() - group.due[revocation]
+        if isinstance(error, _REJECTIONS) or unchecked_s >= UNCHECKED_S_MAX:
+            _end(revocation, error)
+
+    async def _count_check(self) -> None:
+        """Let requests run between the checks."""
+        self._checks += 1
+        if self._checks % _CHECKS_PER_YIELD == 0:
+            await asyncio.sleep(0)
+
+
+def _end(revocation: Revocation, reason: DecubeError) -> None:
+    if not revocation.done():
+        revocation.set_result(reason)
