@@ -58,7 +58,7 @@ def test_the_first_administrator_can_continue_at_once(
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert admin("access", "init", "--yes").returncode == 5
     first = json.loads((node.directory / "data" / "audit.log").read_text().splitlines()[0])
-    assert (first["user"], first["verb"], first["path"]) == ("ada", "update", "/api/v1/access")
+    assert (first["user"], first["verb"], first["resource"]) == ("ada", "update", "access")
 
     assert admin("access", "off", "--yes").returncode == 0
     stranger = InnerCli({**admin.environment, "XDG_CONFIG_HOME": str(tmp_path / "stranger")})
