@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.access.authorization.coverage import missing_actions
 from decube.access.authorization.refusal import name_of
-from decube.access.authorization.rules import EVERYTHING, Rule, RuleSet, actions
+from decube.access.authorization.rules import EVERYTHING, Rule, RuleSet
 from decube.access.authorization.types import (
     GROUP,
     AnyBinding,
@@ -81,7 +82,7 @@ def _check_binding(
 
 
 def _check_covered(own: RuleSet, rules: Iterable[Rule], user: User, action: str) -> None:
-    missing = [str(each) for each in actions(rules) if not own.allows(each)]
+    missing = [str(action) for action in missing_actions(own, rules)]
     if missing:
         more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
         raise Denied(

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.access.authorization.coverage import missing_actions
 from decube.access.authorization.rules import EVERYTHING, Rule, RuleSet, actions
 from decube.access.authorization.types import GROUP
 from decube.access.permissions import Attributes, Permission
+from decube.kit.errors import Denied
 from decube.parts.orchestrator.resources.aggregated_roles import (
     AGGREGATION,
     CLUSTER_ROLES,
@@ -67,7 +69,11 @@ class Grants:
             if is_collecting and not all(map(own.allows, actions(EVERYTHING))):
                 text = "must have cluster-admin privileges to use the aggregationRule"
                 raise forbidden(kind, name, text)
-        _check_held(kind, name, user, [one for one in actions(granted) if not own.allows(one)])
+        try:
+            missing = missing_actions(own, granted)
+        except Denied as error:
+            raise forbidden(kind, name, error.message) from error
+        _check_held(kind, name, user, missing)
 
 
 def _rules(found: list[Object] | None) -> list[Rule]:
