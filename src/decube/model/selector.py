@@ -12,7 +12,9 @@ https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/#label-
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from enum import Enum
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _INTEGER = re.compile(r"[+-]?[0-9]+")
+_SCANNED_MAX = 32
+"""The keys and values of a selector that needs no index."""
 
 
 class Operator(Enum):
@@ -74,7 +78,53 @@ class Requirement(msgspec.Struct, frozen=True):
                 return f"{self.key}{self.operator.value}{self.values[0]}"
 
 
-class Selector(msgspec.Struct, frozen=True):
+class _Constraint:
+    """All requirements on one key together."""
+
+    def __init__(self) -> None:
+        self.allowed: set[str] | None = None
+        self.denied: set[str] = set()
+        self.bounds: dict[Operator, Requirement] = {}
+
+    def add(self, requirement: Requirement) -> None:
+        operator, values = requirement.operator, requirement.values
+        if operator in (Operator.IN, Operator.ABSENT):
+            self.allowed = {*values} if self.allowed is None else self.allowed & {*values}
+        elif operator is Operator.NOT_IN:
+            self.denied.update(values)
+        elif operator is not Operator.EXISTS:
+            strictest = max if operator is Operator.GREATER else min
+            both = (requirement, self.bounds.get(operator, requirement))
+            self.bounds[operator] = strictest(both, key=lambda bound: int(bound.values[0]))
+
+    def accepts(self, key: str, value: str) -> bool:
+        return (
+            (self.allowed is None or value in self.allowed)
+            and value not in self.denied
+            and all(bound.matches({key: value}) for bound in self.bounds.values())
+        )
+
+
+class _Index:
+    """Matches in a time that depends on the labels, however long the selector is."""
+
+    def __init__(self, requirements: tuple[Requirement, ...]) -> None:
+        self._required: set[str] = set()
+        self._constraints: defaultdict[str, _Constraint] = defaultdict(_Constraint)
+        for requirement in requirements:
+            self._constraints[requirement.key].add(requirement)
+            if requirement.operator not in (Operator.ABSENT, Operator.NOT_IN):
+                self._required.add(requirement.key)
+
+    def matches(self, labels: Mapping[str, str]) -> bool:
+        return all(key in labels for key in self._required) and all(
+            self._constraints[key].accepts(key, value)
+            for key, value in labels.items()
+            if key in self._constraints
+        )
+
+
+class Selector(msgspec.Struct, frozen=True, dict=True):
     """A list of requirements. Without any, it matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
@@ -91,7 +141,14 @@ class Selector(msgspec.Struct, frozen=True):
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether labels meet every requirement."""
+        if self._index is not None:
+            return self._index.matches(labels)
         return all(requirement.matches(labels) for requirement in self.requirements)
+
+    @cached_property
+    def _index(self) -> _Index | None:
+        size = sum(1 + len(requirement.values) for requirement in self.requirements)
+        return _Index(self.requirements) if size > _SCANNED_MAX else None
 
     def __str__(self) -> str:
         return ",".join(map(str, self.requirements))

@@ -22,6 +22,7 @@ from decube.model.selector import Operator, Requirement, Selector
 # Spaces are not part of a token: each would be a new place to search the rest of a long text from.
 _TOKEN = re.compile(r"==|!=|[=!(),<>]|[^=!(),<> \t\r\n]+")
 _SYMBOLS = frozenset({"==", "!=", "=", "!", "(", ")", ",", "<", ">"})
+_REQUIREMENTS_MAX = 10_000
 _INT64_MAX = 2**63 - 1
 _INTEGER = re.compile(r"[0-9]{1,19}")
 _OPERATORS = "in, notin, =, ==, !=, > or <"
@@ -64,6 +65,8 @@ class _Parser:
                 return Selector(tuple(requirements))
             if token.text != ",":
                 raise self._refusal(token, "',' or the end")
+            if len(requirements) == _REQUIREMENTS_MAX:
+                raise self._fault(token, f"at most {_REQUIREMENTS_MAX} requirements are allowed")
 
     def _requirement(self) -> Requirement:
         if self._peek().text == "!":

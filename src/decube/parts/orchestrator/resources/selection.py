@@ -68,6 +68,7 @@ _OMITTED: Final = {
     "status.succeeded": "0",
 }
 """The values of fields that built-in objects leave out."""
+_CONDITIONS_MAX: Final = 256
 _CONDITION: Final = re.compile(
     r"(?P<field>[^!=,]+)(?P<operator>!=|==|=)(?P<value>(?:\\.|[^,=\\])*)"
 )
@@ -195,7 +196,7 @@ class Selection(msgspec.Struct, frozen=True):
             found = known.get(field)
             if found is None:
                 item = self._read(row) if item is None else item
-                found = self._text_of(item, field)
+                found = known[field] = self._text_of(item, field)
             if (found == value) is not equal:
                 return False
         return True
@@ -227,7 +228,10 @@ def read_selection(kind: ResourceKind, labels: str, fields: str) -> Selection:
 def _conditions(kind: ResourceKind, text: str) -> Iterator[tuple[str, str, bool]]:
     own = _FIELDS.get(kind.title, _FIELDS.get(kind.resource, ()))
     known = (*_NAMES, *(own if kind.custom is None else kind.custom.selectable))
-    for part in re.split(r"(?<!\\),", text) if text else ():
+    parts = re.split(r"(?<!\\),", text) if text else []
+    if len(parts) > _CONDITIONS_MAX:
+        raise bad_request(f"a field selector has at most {_CONDITIONS_MAX} conditions")
+    for part in parts:
         found = _CONDITION.fullmatch(part)
         if found is None:
             raise bad_request(f"invalid selector: '{text}'; can't understand '{part}'")
