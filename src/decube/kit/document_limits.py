@@ -10,9 +10,10 @@ VALUES_MAX: Final = 250_000
 """Values in a request. Decoding, encoding and freeing them cannot be interrupted."""
 DIGITS_MAX: Final = 300
 """Digits of a number. Converting one takes quadratic time, and a float ends at 308."""
+EXTREME_NUMBERS_MAX: Final = 2000
+"""Numbers with 20 digits or an exponent of 3 digits, which are 100 times slower to decode."""
 EXPANSION_BYTES_MAX: Final = 3 * 1024 * 1024
 """What YAML aliases, the copies of a JSON patch or the defaults of a schema may add."""
-_ABRIDGED_MAX: Final = 1024
 
 
 class TooDeep(ValueError):
@@ -31,11 +32,11 @@ def too_many_values() -> TooLarge:
     return TooLarge(f"it has more than {VALUES_MAX} values: split it into several objects")
 
 
-def abridged(text: str) -> str:
+def abridged(text: str, length_max: int = 1024) -> str:
     """Return a path or a value for messages, without its middle if it is very long.
 
     The path of each item starts with that of its parent, so one long key would be copied for all.
     """
-    if len(text) <= _ABRIDGED_MAX:
+    if len(text) <= length_max:
         return text
-    return f"{text[: _ABRIDGED_MAX // 2]}...{text[-_ABRIDGED_MAX // 4 :]}"
+    return f"{text[: length_max // 2]}...{text[-length_max // 4 :]}"

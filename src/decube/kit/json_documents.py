@@ -12,7 +12,6 @@ from __future__ import annotations
 import json
 import re
 from array import array
-from collections import Counter
 from itertools import accumulate, islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -21,6 +20,7 @@ import msgspec
 from decube.kit.document_limits import (
     DEPTH_MAX,
     DIGITS_MAX,
+    EXTREME_NUMBERS_MAX,
     VALUES_MAX,
     TooDeep,
     abridged,
@@ -33,10 +33,12 @@ if TYPE_CHECKING:
 REPEATED_MAX: Final = 100
 """The number of repeated keys that are reported, as in Kubernetes."""
 _NOT_PUNCTUATION: Final = bytes(set(range(256)) - set(b'"[]{},:'))
-_NOT_NUMBERS: Final = bytes(set(range(256)) - set(b'",:0123456789'))
-_AS_ZEROS: Final = bytes.maketrans(b"123456789", b"0" * 9)
+_NOT_NUMBERS: Final = bytes(set(range(256)) - set(b'",:0e-'))
+_AS_ZEROS: Final = bytes.maketrans(b"123456789.E+", b"0000000000e-")
 _AS_STEPS: Final = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
 _LONG_NUMBER: Final = b"0" * (DIGITS_MAX + 1)
+_EXTREME: Final = (b"e000", b"e-000", b"0" * 21)
+_TOKEN: Final = re.compile(rb'("[^"\\]*+(?:\\.[^"\\]*+)*+")(\s*+:)?|[\[\]{},]')
 _LONE_SURROGATE: Final = re.compile(
     rb"\\u[dD](?:[89abAB]..(?!\\u[dD][c-fC-F])|(?<!\\u[dD][89abAB]..\\u[dD])[c-fC-F]..)"
 )
@@ -52,15 +54,17 @@ def decode_json(content: bytes) -> tuple[Any, list[str]]:
     check_limits(content)
     try:
         value = msgspec.json.decode(content)
-    except (msgspec.DecodeError, UnicodeDecodeError):
-        content = _repaired(content)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        if (repaired := _repaired(content)) == content:
+            raise ValueError(str(error)) from error
+        content = repaired
         check_limits(content)
-        value = _decode_or_explain(content)
+        value = msgspec.json.decode(content)
     # Most clients send what the encoder would write. Otherwise, each key has one colon.
     encoded = msgspec.json.encode(value)
-    if encoded == content.strip() or count_keys(encoded) == count_keys(content):
+    if encoded == content.strip() or _count_keys(encoded) == _count_keys(content):
         return value, []
-    return value, _repeated_keys(content)
+    return value, list(islice(_repeated_keys(content), REPEATED_MAX))
 
 
 def check_limits(content: bytes) -> None:
@@ -72,16 +76,37 @@ def check_limits(content: bytes) -> None:
         steps = array("b", skeleton.translate(_AS_STEPS, b",:")[: 2 * VALUES_MAX])
         if max(accumulate(steps), default=0) > DEPTH_MAX:
             raise TooDeep
-        # Each value follows a comma, or is the first in its parent.
-        parents = len(steps) // 2 - skeleton.count(b"{}")
-        if skeleton.count(b",") + parents > VALUES_MAX:
+        if _values_in(skeleton) > VALUES_MAX:
             raise too_many_values()
     zeros = content.translate(_AS_ZEROS)
-    if _LONG_NUMBER in zeros and _LONG_NUMBER in _outside_strings(zeros, _NOT_NUMBERS):
-        raise ValueError(f"a number has more than {DIGITS_MAX} digits")
+    if _number_fault(zeros) and (fault := _number_fault(_outside_strings(zeros, _NOT_NUMBERS))):
+        raise ValueError(fault)
 
 
-def count_keys(content: bytes) -> int:
+def _number_fault(zeros: bytes) -> str:
+    """Return why the numbers of a text, in which all digits are 0, are too slow to convert."""
+    if _LONG_NUMBER in zeros:
+        return f"a number has more than {DIGITS_MAX} digits"
+    if (
+        len(zeros) > 4 * EXTREME_NUMBERS_MAX
+        and sum(map(zeros.count, _EXTREME)) > EXTREME_NUMBERS_MAX
+    ):
+        return f"more than {EXTREME_NUMBERS_MAX} numbers have a very long mantissa or exponent"
+    return ""
+
+
+def count_values(content: bytes) -> int:
+    """Return the number of values in a text; an empty list can count twice."""
+    return _values_in(_outside_strings(content, _NOT_PUNCTUATION))
+
+
+def _values_in(skeleton: bytes) -> int:
+    # Each value follows a comma, or is the first in its parent.
+    parents = skeleton.count(b"[") + skeleton.count(b"{") - skeleton.count(b"{}")
+    return skeleton.count(b",") + parents
+
+
+def _count_keys(content: bytes) -> int:
     """Return the number of keys in all objects of a text."""
     return _outside_strings(content, _NOT_PUNCTUATION).count(b":")
 
@@ -108,39 +133,21 @@ def _repaired(content: bytes) -> bytes:
     return _LONE_SURROGATE.sub(lambda _: _REPLACEMENT, hidden).replace(b"\xff", b"\\")
 
 
-def _decode_or_explain(content: bytes) -> Any:  # noqa: ANN401 - any JSON
-    try:
-        return msgspec.json.decode(content)
-    except msgspec.DecodeError as error:
-        json.loads(content, object_pairs_hook=lambda _: None)  # its errors have line and column
-        raise ValueError(str(error)) from error
-
-
-def _repeated_keys(content: bytes) -> list[str]:
-    repeated: list[tuple[dict[str, Any], list[str]]] = []
-
-    def to_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        found = dict(pairs)
-        if len(found) < len(pairs):
-            counts = Counter(name for name, _ in pairs)
-            repeated.append((found, [name for name, count in counts.items() if count > 1]))
-        return found
-
-    value = json.loads(content, object_pairs_hook=to_object)
-    names_at = {id(found): names for found, names in repeated}
-    return list(islice(_paths(value, names_at, ""), REPEATED_MAX))
-
-
-def _paths(value: Any, names_at: dict[int, list[str]], path: str) -> Iterator[str]:  # noqa: ANN401
-    """Yield the paths of repeated keys, whose names are known by the id of their object."""
-    path = abridged(path)
-    if isinstance(value, dict):
-        for name in sorted(names_at.get(id(value), ())[:REPEATED_MAX]):
-            yield abridged(f"{path}{name}")
-        for name, item in value.items():
-            if isinstance(item, dict | list):
-                yield from _paths(item, names_at, f"{path}{name}.")
-    elif isinstance(value, list):
-        for index, item in enumerate(value):
-            if isinstance(item, dict | list):
-                yield from _paths(item, names_at, f"{path.removesuffix('.')}[{index}].")
+def _repeated_keys(content: bytes) -> Iterator[str]:
+    """Yield the path of each key that an object of a valid text has more than once."""
+    path: list[str | int] = []
+    counts: list[dict[str, int]] = []
+    for token in _TOKEN.finditer(content):
+        if token[2]:
+            name = path[-1] = msgspec.json.decode(token[1])
+            count = counts[-1][name] = counts[-1].get(name, 0) + 1
+            if count == 2:  # noqa: PLR2004 - once for each key
+                steps = (f"[{step}]" if type(step) is int else f".{step}" for step in path)
+                yield abridged("".join(map(abridged, steps)).removeprefix("."))
+        elif token[0] in (b"{", b"["):
+            path.append(0)
+            counts.append({})
+        elif token[0] in (b"}", b"]"):
+            del path[-1], counts[-1]
+        elif token[0] == b"," and isinstance(path[-1], int):
+            path[-1] += 1

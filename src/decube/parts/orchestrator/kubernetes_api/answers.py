@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -14,6 +15,10 @@ if TYPE_CHECKING:
     Headers = list[tuple[bytes, bytes]]
 
 _JSON: Final = b"application/json"
+_WARNINGS_MAX: Final = 80
+"""Python's HTTP client fails at 100 header fields."""
+_WARNINGS_CHARACTERS_MAX: Final = 4096
+_WARNING_CHARACTERS_MAX: Final = 256
 
 
 class Answer:
@@ -65,8 +70,14 @@ def error_event(error: Refused) -> bytes:
 
 
 def with_warnings(answer: Answer, warnings: Iterable[str]) -> Answer:
-    """Add texts that clients show."""
-    for warning in warnings:
+    """Add texts that clients show. As in Kubernetes, they are cut if they are long together."""
+    texts, left = list(islice(warnings, _WARNINGS_MAX)), _WARNINGS_CHARACTERS_MAX
+    if sum(map(len, texts)) > left:
+        texts = [text[:_WARNING_CHARACTERS_MAX] for text in texts]
+    for warning in texts:
+        if left <= 0:
+            break
+        left -= len(warning)
         text = warning.replace("\\", "\\\\").replace('"', '\\"')
         printable = "".join(mark if mark.isprintable() else "?" for mark in text)
         answer.headers.append((b"warning", f'299 - "{printable}"'.encode()))

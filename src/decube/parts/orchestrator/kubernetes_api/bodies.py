@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from decube.kit.document_limits import TooLarge
-from decube.kit.json_documents import decode_json
+from decube.kit.json_documents import check_limits, decode_json
+from decube.kit.offload import HUGE, LARGE, offload, weigh
 from decube.kit.text_files import decode
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 from decube.parts.orchestrator.schema import protobuf
@@ -20,14 +22,21 @@ PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
 _JSON: Final = ("application/json", "", "*/*")
 _YAML: Final = "application/yaml"
 APPLY: Final = "application/apply-patch+yaml"
+# The bytes that weigh as much as a value of JSON.
+_PROTOBUF_BYTES: Final = 8
+_YAML_BYTES: Final = 8
 
 
 class Body:
-    """A body that was read. `faults` names the fields that it has twice."""
+    """A body that was read. `faults` names the fields that it has twice.
+
+    `weight` estimates the work of applying it as a patch; see `kit.offload`.
+    """
 
     def __init__(self, value: Any, faults: list[str]) -> None:  # noqa: ANN401 - any JSON
         self.value = value
         self.faults = faults
+        self.weight = 0
 
     def object(self) -> Object:
         """Return the object in the body. Raises `Refused`."""
@@ -36,18 +45,19 @@ class Body:
         return self.value
 
 
-def read_body(content: bytes, content_type: str) -> Body:
-    """Read a body. Raises `Refused`."""
+async def read_body(content: bytes, content_type: str) -> Body:
+    """Read a body, in a thread if it is large. Raises `Refused`."""
     media = content_type.partition(";")[0].strip().lower()
     if not content:
         return Body({}, [])
     try:
         if media == PROTOBUF:
-            return Body(protobuf.decode(content), [])
+            weight = len(content) // _PROTOBUF_BYTES
+            return Body(await offload(weight, protobuf.decode, content), [])
         if media in (_YAML, APPLY):
-            return _read_yaml(content)
+            return await _read_yaml(content)
         if media in _JSON or media.endswith("+json"):
-            return _read_json(content)
+            return await _read_json(content)
     except KeyError as error:
         raise bad_request(f"no kind {error.args[0]} is registered") from error
     except TooLarge as error:
@@ -61,14 +71,24 @@ def read_body(content: bytes, content_type: str) -> Body:
     )
 
 
-def _read_yaml(content: bytes) -> Body:
+def patch_weight(body: Body) -> int:
+    """Return the weight of a body as a change of an object. Copies can multiply its size."""
+    operations = body.value if isinstance(body.value, list) and body.weight < HUGE else ()
+    has_copy = any(isinstance(step, dict) and step.get("op") == "copy" for step in operations)
+    return body.weight + LARGE * has_copy
+
+
+async def _read_yaml(content: bytes) -> Body:
     """Decode YAML. Most clients send it in the form of JSON, which is read faster."""
-    try:
-        body = _read_json(content)
-        if not body.faults:
+    # Also if a limit of JSON is exceeded: that can be punctuation in the texts of YAML.
+    with suppress(ValueError):
+        if content.lstrip().startswith(b"{") and not (body := await _read_json(content)).faults:
             return body
-    except ValueError:
-        pass  # the limits of JSON do not apply to the punctuation in YAML's texts
+    # Aliases can make the smallest text a large one.
+    return await offload(LARGE + len(content) // _YAML_BYTES, _decode_yaml, content)
+
+
+def _decode_yaml(content: bytes) -> Body:
     from decube.kit.manifest_yaml import KUBECTL  # noqa: PLC0415 - few need it
     from decube.kit.yaml_documents import parse_documents  # noqa: PLC0415
 
@@ -77,9 +97,16 @@ def _read_yaml(content: bytes) -> Body:
     if len(documents) > 1:
         raise ValueError("it has several documents")
     faults = [f'line {key.line}: key "{key.name}" already set in map' for key in repeated]
-    return Body(documents[0] if documents else None, faults)
+    body = Body(documents[0] if documents else None, faults)
+    encoded = msgspec.json.encode(body.value)
+    check_limits(encoded)
+    body.weight = weigh(encoded)
+    return body
 
 
-def _read_json(content: bytes) -> Body:
-    value, repeated = decode_json(content)
-    return Body(value, [f'duplicate field "{path}"' for path in repeated])
+async def _read_json(content: bytes) -> Body:
+    weight = weigh(content)
+    value, repeated = await offload(weight, decode_json, content)
+    body = Body(value, [f'duplicate field "{path}"' for path in repeated])
+    body.weight = weight
+    return body

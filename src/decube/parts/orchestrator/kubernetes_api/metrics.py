@@ -61,7 +61,7 @@ class Metrics:
     async def answer(self, target: Target, request: Incoming) -> Answer:
         """Answer a request. Raises `Refused` or `DecubeError`."""
         if target.verb == "create":
-            reports = _read(await request.body(), request.header(b"content-type"))
+            reports = await _read(await request.body(), request.header(b"content-type"))
             _check_nodes(reports, request.user_name)
             self._usage.receive(reports)
             done = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
@@ -128,7 +128,7 @@ class Metrics:
         }
 
 
-def _read(content: bytes, media_type: str) -> Reports:
+async def _read(content: bytes, media_type: str) -> Reports:
     """Read what nodes report. Raises `Refused` or `Invalid`.
 
     Reports are large, and agents send JSON: it is read without the general form between.
@@ -136,7 +136,7 @@ def _read(content: bytes, media_type: str) -> Reports:
     if media_type.startswith("application/json"):
         with suppress(msgspec.DecodeError, UnicodeDecodeError):  # below, the errors have more text
             return _DECODER.decode(content)
-    return read_reports(read_body(content, media_type).object())
+    return read_reports((await read_body(content, media_type)).object())
 
 
 def _written(part: ContainerUsage | NodeUsage) -> dict[str, str]:

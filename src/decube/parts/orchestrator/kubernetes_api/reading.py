@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
 from decube.parts.orchestrator.kubernetes_api.answers import (
     Answer,
@@ -23,6 +24,7 @@ from decube.parts.orchestrator.resources.node_listing import listing_of
 from decube.parts.orchestrator.resources.rows import answered, decode, read_row
 from decube.parts.orchestrator.resources.selection import read_selection
 from decube.parts.orchestrator.resources.versioned_store import rows_in_version, store_of
+from decube.parts.orchestrator.resources.weights import weight_of
 from decube.store.types import LATEST, KeyRange, RangeRequest
 
 if TYPE_CHECKING:
@@ -62,9 +64,11 @@ class Reads:
         """Answer with one object. Raises `Refused`."""
         kind, form = target.kind, wanted_form(accept).form
         row = await read_row(self._store_of(target), kind, *target.place)
+        # The defaults of a custom kind are applied at each read.
+        weight = 0 if kind.custom is None else await weight_of(kind, row.value)
         if form == "object":
-            return Answer(200, answered(kind, row.value, row.mod_revision))
-        item = decode(kind, row.value, row.mod_revision)
+            return Answer(200, await offload(weight, answered, kind, row.value, row.mod_revision))
+        item = await offload(weight, decode, kind, row.value, row.mod_revision)
         if form == "PartialObjectMetadata":
             return json_answer(partial(item))
         version = {"resourceVersion": item["metadata"]["resourceVersion"]}

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
+from decube.kit.document_limits import DIGITS_MAX
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ class Query(dict[str, str]):
     def number(self, name: str) -> int:
         """Return a number, 0 without one. Raises `Refused`."""
         text = self.get(name, "") or "0"
-        if not text.isdecimal() or not text.isascii():
+        if not text.isdecimal() or not text.isascii() or len(text) > DIGITS_MAX:
             raise bad_request(f'the parameter {name} is not a number: "{text}"')
         return int(text)
 

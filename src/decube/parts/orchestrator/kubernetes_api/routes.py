@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -82,6 +83,9 @@ _DEPRECATED: Final = {
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
 }
 """What clients show about a kind."""
+_HUGE_BODY_BYTES: Final = 256 * 1024
+_HUGE_WRITES_MAX: Final = 4
+"""The others wait as bytes: a decoded body needs up to 30 times the memory."""
 
 
 class Routes:
@@ -118,6 +122,7 @@ class Routes:
         self._discovery = Discovery(feeds.catalogue)
         self._reads = Reads(store, feeds, known, clock, limits)
         self._resources = resources
+        self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
         self._writes = Writes(resources, RepeatedRenewals(store))
         self._deletions = Deletions(store, resources, clock)
         self._scaling = Scaling(resources, clock)
@@ -178,8 +183,16 @@ class Routes:
         return options
 
     async def _write(self, target: Target, request: Incoming, user: User) -> Answer | Pieces:
-        content, content_type = await request.body(), request.header(b"content-type")
-        request.content = content
+        content = request.content = await request.body()
+        if len(content) < _HUGE_BODY_BYTES:
+            return await self._write_body(target, request, user, content)
+        async with self._huge_writes:
+            return await self._write_body(target, request, user, content)
+
+    async def _write_body(
+        self, target: Target, request: Incoming, user: User, content: bytes
+    ) -> Answer | Pieces:
+        content_type = request.header(b"content-type")
         options = self._write_options(target, request, user)
         if target.subresource == "approval":
             stored = await self._resources.get(target.kind, *target.place)
@@ -187,10 +200,10 @@ class Routes:
         if target.subresource == "scale":
             return await self._scaling.change(target, content, content_type, options)
         if target.subresource == "eviction":
-            sent = read_body(content, content_type).object()
+            sent = (await read_body(content, content_type)).object()
             return await self._evictions.answer(target, sent, options)
         if target.verb in ("delete", "deletecollection"):
-            body = read_body(content, content_type)
+            body = await read_body(content, content_type)
             answer = await self._deletions.answer(target, request, body, options)
             if isinstance(answer, Answer):
                 with_warnings(answer, options.warnings)
@@ -199,7 +212,7 @@ class Routes:
             return await self._writes.answer(target, request.query, content, content_type, options)
         if wanted_form(request.header(b"accept")).form == "Table":
             raise Refused("NotAcceptable", "the answer to a question cannot be a table")
-        sent = read_body(content, content_type).object()
+        sent = (await read_body(content, content_type)).object()
         if target.subresource == "token":
             item = await self._token_requests.answer(target, sent, options)
         else:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, json_answer
-from decube.parts.orchestrator.kubernetes_api.bodies import APPLY, read_body
+from decube.parts.orchestrator.kubernetes_api.bodies import APPLY, patch_weight, read_body
 from decube.parts.orchestrator.kubernetes_api.tables.answers import partial, table_of
 from decube.parts.orchestrator.kubernetes_api.tables.columns import AGE, NAME, Column, at
 from decube.parts.orchestrator.resources.applying import apply
@@ -52,7 +52,8 @@ class Scaling:
         self, target: Target, content: bytes, content_type: str, options: WriteOptions
     ) -> Answer:
         """Replace or patch the scale of an object. Raises `Refused`."""
-        sent = read_body(content, content_type).value
+        body = await read_body(content, content_type)
+        sent, options.change_weight = body.value, patch_weight(body)
         if content_type.startswith(APPLY):
             return await self._apply(target, sent, options)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, json_answer, with_warnings
-from decube.parts.orchestrator.kubernetes_api.bodies import APPLY, read_body
+from decube.parts.orchestrator.kubernetes_api.bodies import APPLY, patch_weight, read_body
 from decube.parts.orchestrator.kubernetes_api.parameters import check_patch_options, manager_of
 from decube.parts.orchestrator.resources.applying import apply
 from decube.parts.orchestrator.resources.causes import Causes
@@ -100,7 +100,8 @@ class Writes:
         is_apply = target.verb == "patch" and content_type.partition(";")[0].strip() == APPLY
         if target.verb == "patch":
             check_patch_options(query, is_apply=is_apply)
-        body = read_body(content, content_type)
+        body = await read_body(content, content_type)
+        options.change_weight = patch_weight(body)
         options.faults += body.faults
         if is_apply:
             answer = await self._apply(target, body.object(), options)

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from decube.parts.orchestrator.resources.errors import bad_request
+from decube.kit.document_limits import TooLarge
+from decube.parts.orchestrator.resources.errors import Refused, bad_request
 from decube.parts.orchestrator.schema.reading import Unknown, read
 from decube.parts.orchestrator.schema.types import type_of
 from decube.parts.orchestrator.schema.values import WrongType
@@ -40,6 +41,8 @@ def accept(
             item = read(new, type_of(kind.api_version, kind.kind), unknown)
         else:
             item = kind.custom.read(sent, unknown)
+    except TooLarge as error:
+        raise Refused("RequestEntityTooLarge", f"the object is too large: {error}") from error
     except WrongType as error:
         raise bad_request(
             f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {error}'

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import copy
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.resources.errors import (
     Refused,
     apply_conflict,
@@ -25,6 +27,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.service import Resources
 
 _ATTEMPTS_MAX: Final = 4
+_MANAGERS_MAX: Final = 20
+_CONFLICTS_MAX: Final = 1000
+"""The managers that a refusal names, and the fields of each."""
 _SCALE: Final = "scale"
 
 
@@ -57,7 +62,8 @@ async def apply(
                 "and no existing object was found",
             )
         empty = copy.deepcopy(type_of_kind(kind).empty)
-        new = change({**empty, "apiVersion": kind.api_version, "kind": kind.kind})
+        empty |= {"apiVersion": kind.api_version, "kind": kind.kind}
+        new = await offload(options.change_weight or 0, change, empty)
         new["metadata"] |= {"namespace": place[0], "name": place[1]}
         try:
             return await resources.create(kind, new, options), True
@@ -104,7 +110,8 @@ def _refusal(conflicts: Conflicts, subresource: str) -> Refused:
     """Return the refusal with all fields that have other managers."""
     version = {"apiVersion": "autoscaling/v1"} if subresource == _SCALE else {}
     found = sorted(
-        (_shown({**entry, **version}), list(paths(fields))) for entry, fields in conflicts.found
+        (_shown({**entry, **version}), list(islice(paths(fields), _CONFLICTS_MAX)))
+        for entry, fields in conflicts.found[:_MANAGERS_MAX]
     )
     causes: list[dict[str, Any]] = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}

@@ -12,12 +12,17 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.kit.document_limits import abridged
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
 NOT_NEGATIVE: Final = "must be greater than or equal to 0"
 OMITTED: Final = object()
 IMMUTABLE: Final = "field is immutable"
+_CAUSES_MAX: Final = 256
+_CHARACTERS_MAX: Final = 256 * 1024
+_MESSAGE_CHARACTERS_MAX: Final = 16 * 1024
 
 
 class Cause(msgspec.Struct, frozen=True):
@@ -31,12 +36,26 @@ class Cause(msgspec.Struct, frozen=True):
         return f"{self.field}: {self.message}"
 
 
+_OMITTED_CAUSE: Final = Cause("FieldValueTooMany", "Too many: further errors are omitted", "<nil>")
+
+
 class Causes(list[Cause]):
-    """Collects reasons."""
+    """Collects reasons.
+
+    Each item of a long list can be invalid, and each message can quote the whole list. So beyond
+    a limit, all reasons are one placeholder, and no value is formatted.
+    """
+
+    _characters = 0
+
+    def reported(self) -> list[Cause]:
+        """Return the reasons that a response has."""
+        found = [cause for cause in self[:_CAUSES_MAX] if cause is not _OMITTED_CAUSE]
+        return found if len(found) == len(self) else [*found, _OMITTED_CAUSE]
 
     def __str__(self) -> str:
         """Return all reasons as one text, each once."""
-        texts = list(dict.fromkeys(map(str, self)))
+        texts = list(dict.fromkeys(map(str, self.reported())))
         return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
 
     def required(self, field: str, detail: str = "") -> None:
@@ -45,23 +64,25 @@ class Causes(list[Cause]):
 
     def invalid(self, field: str, value: object, detail: str) -> None:
         """Say what is wrong with a value, which is not shown if it is `OMITTED`."""
-        text = detail if value is OMITTED else f"{shown(value)}{_after(detail)}"
+        text = detail if value is OMITTED else f"{self._shown(value)}{_after(detail)}"
         self._add("FieldValueInvalid", field, f"Invalid value: {text}")
 
     def wrong_type(self, field: str, value: object, detail: str) -> None:
         """Say that a value has another type than its field."""
-        self._add("FieldValueTypeInvalid", field, f"Invalid value: {shown(value)}: {detail}")
+        self._add("FieldValueTypeInvalid", field, f"Invalid value: {self._shown(value)}: {detail}")
 
     def unsupported(self, field: str, value: object, choices: Iterable[str]) -> None:
         """Say which values are possible: those of a set in the order of the alphabet."""
         listed = sorted(choices) if isinstance(choices, AbstractSet) else choices
-        known = ", ".join(map(shown, listed))
-        text = f"Unsupported value: {shown(value)}: supported values: {known}"
+        known = "" if self._is_full else ", ".join(map(shown, listed))
+        text = f"Unsupported value: {self._shown(value)}: supported values: {known}"
         self._add("FieldValueNotSupported", field, text)
 
     def duplicate(self, field: str, value: object, detail: str = "") -> None:
         """Say that a value is there twice."""
-        self._add("FieldValueDuplicate", field, f"Duplicate value: {shown(value)}{_after(detail)}")
+        self._add(
+            "FieldValueDuplicate", field, f"Duplicate value: {self._shown(value)}{_after(detail)}"
+        )
 
     def forbidden(self, field: str, detail: str) -> None:
         """Say that a field cannot be set, or not now."""
@@ -69,7 +90,7 @@ class Causes(list[Cause]):
 
     def not_found(self, field: str, value: object) -> None:
         """Say that a value refers to nothing."""
-        self._add("FieldValueNotFound", field, f"Not found: {shown(value)}")
+        self._add("FieldValueNotFound", field, f"Not found: {self._shown(value)}")
 
     def too_long(self, field: str, bytes_max: int) -> None:
         """Say how long a value can be."""
@@ -82,7 +103,18 @@ class Causes(list[Cause]):
         self._add("FieldValueTooMany", field, text)
 
     def _add(self, reason: str, field: str, message: str) -> None:
-        self.append(Cause(reason, message, field))
+        if self._is_full:
+            self.append(_OMITTED_CAUSE)
+        else:
+            self._characters += len(message)
+            self.append(Cause(reason, abridged(message, _MESSAGE_CHARACTERS_MAX), abridged(field)))
+
+    def _shown(self, value: object) -> str:
+        return "" if self._is_full else shown(value)
+
+    @property
+    def _is_full(self) -> bool:
+        return len(self) >= _CAUSES_MAX or self._characters > _CHARACTERS_MAX
 
 
 def _after(detail: str) -> str:

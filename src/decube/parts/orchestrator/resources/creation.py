@@ -7,6 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
+from decube.kit.document_limits import EXPANSION_BYTES_MAX
+from decube.kit.offload import LARGE, offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.resources.accepting import accept
 from decube.parts.orchestrator.resources.admission.requests import AdmissionRequest
@@ -28,6 +32,7 @@ from decube.parts.orchestrator.resources.rows import encode, limited
 from decube.parts.orchestrator.resources.rules.all import rules_of
 from decube.parts.orchestrator.resources.swapping import Besides, is_at, row_in
 from decube.parts.orchestrator.resources.versioned_store import as_written, store_of
+from decube.parts.orchestrator.resources.weights import weight_of
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
@@ -173,30 +178,15 @@ class Creation:
     async def _complete(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
         """Return a new object as it is to be stored. Raises `Refused`."""
         _refuse_terminating(kind, sent)
-        item, rules = accept(kind, sent, options), rules_of(kind)
-        if item["metadata"].pop("resourceVersion", ""):
-            raise Refused(
-                "InternalError", "resourceVersion should not be set on objects to be created"
-            )
-        begin(item["metadata"], self._ids.uid(), rfc3339(self._clock.now()))
-        rules.default(item)
-        track_create(kind, item, options)
+        weight = await weight_of(kind, sent)
+        uid, now = self._ids.uid(), rfc3339(self._clock.now())
+        item = await offload(weight, _defaulted, kind, sent, options, (uid, now), weight)
         request = AdmissionRequest(
             kind=kind, operation="CREATE", item=item, old=None, client=options
         )
         item = await self._reviews.change(request)
-        metadata = item["metadata"]
-        rules.prepare_create(item)
-        if options.user is not None:
-            rules.set_creator(item, options.user)
-        metadata.pop("generation", None)
-        if rules.has_generation:
-            metadata["generation"] = 1
-        causes = Causes()
-        rules.check_create(item, causes)
-        refuse_invalid(kind, item, rules.check_name, causes)
+        await offload(weight, _validate, kind, item, options)
         await self._rule_checks.check(kind, item, None)
-        options.warnings += rules.warnings(item)
         request.item = item
         await self._reviews.check(request)
         return item
@@ -224,6 +214,42 @@ class Creation:
                 if charge.compares:
                     self._known.note(QUOTAS, answer.revision)
         return answer
+
+
+def _defaulted(
+    kind: ResourceKind, sent: Object, options: WriteOptions, birth: tuple[str, str], weight: int
+) -> Object:
+    """Return a new object as admission sees it; `birth` is its uid and time. Raises `Refused`."""
+    item = accept(kind, sent, options)
+    if item["metadata"].pop("resourceVersion", ""):
+        raise Refused("InternalError", "resourceVersion should not be set on objects to be created")
+    begin(item["metadata"], *birth)
+    _limit_expansion(item, weight)
+    rules_of(kind).default(item)
+    _limit_expansion(item, weight)
+    track_create(kind, item, options)
+    return item
+
+
+def _limit_expansion(item: Object, weight: int) -> None:
+    """Reject early what cannot be stored: `{}` becomes a container of 150 bytes."""
+    if weight >= LARGE and len(encoded := msgspec.json.encode(item)) > EXPANSION_BYTES_MAX:
+        limited(encoded)
+
+
+def _validate(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
+    """Complete a new object after admission, and validate it. Raises `Refused`."""
+    rules, metadata = rules_of(kind), item["metadata"]
+    rules.prepare_create(item)
+    if options.user is not None:
+        rules.set_creator(item, options.user)
+    metadata.pop("generation", None)
+    if rules.has_generation:
+        metadata["generation"] = 1
+    causes = Causes()
+    rules.check_create(item, causes)
+    refuse_invalid(kind, item, rules.check_name, causes)
+    options.warnings += rules.warnings(item)
 
 
 def _refuse_terminating(kind: ResourceKind, sent: Object) -> None:

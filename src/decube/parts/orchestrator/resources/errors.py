@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from decube.kit.document_limits import abridged
+
 if TYPE_CHECKING:
     from decube.access.permissions import Attributes
     from decube.parts.orchestrator.resources.causes import Causes
@@ -119,10 +121,13 @@ def invalid(kind: ResourceKind, name: str, causes: Causes) -> Refused:
     """Return the refusal for an object that breaks rules."""
     title = f"{kind.kind}.{kind.group}" if kind.group else kind.kind
     found = [
-        {"reason": cause.reason, "message": cause.message, "field": cause.field} for cause in causes
+        {"reason": cause.reason, "message": cause.message, "field": cause.field}
+        for cause in causes.reported()
     ]
     about = {**_about(kind, name), "kind": kind.kind}
-    return Refused("Invalid", f'{title} "{name}" is invalid: {causes}', **about, causes=found)
+    return Refused(
+        "Invalid", f'{title} "{abridged(name)}" is invalid: {causes}', **about, causes=found
+    )
 
 
 def forbidden(kind: ResourceKind, name: str, reason: str) -> Refused:

@@ -22,6 +22,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     raises `Refused` if an apply must not create the object, and `check_grant` if the user must not
     write this role, binding or credential in place of the stored one. `created_name` gets the name
     of a new object for the audit log, also if it is rejected.
+    `change_weight` is set if the change of an update is pure, so that `kit.offload` can run it.
     """
 
     user: User | None = None
@@ -31,6 +32,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     subresource: str = ""
     is_applied: bool = False
     is_forced: bool = False
+    change_weight: int | None = None
     check_create: Callable[[], None] = lambda: None
     check_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = None
     warnings: list[str] = msgspec.field(default_factory=list)

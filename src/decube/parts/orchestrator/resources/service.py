@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.resources.accepting import accept
 from decube.parts.orchestrator.resources.admission.priorities import CLASSES
@@ -23,6 +24,7 @@ from decube.parts.orchestrator.resources.custom.rule_checks import RuleChecks
 from decube.parts.orchestrator.resources.custom.rule_process import RuleProcess
 from decube.parts.orchestrator.resources.deletion import Deletion, is_finished
 from decube.parts.orchestrator.resources.errors import (
+    bad_request,
     conflict,
     forbidden,
     not_found,
@@ -45,6 +47,7 @@ from decube.parts.orchestrator.resources.rules.all import rules_of
 from decube.parts.orchestrator.resources.rules.core.priority_classes import SYSTEM_VALUES
 from decube.parts.orchestrator.resources.swapping import Besides, swap
 from decube.parts.orchestrator.resources.versioned_store import as_written, has_old_rows, store_of
+from decube.parts.orchestrator.resources.weights import weight_of
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
@@ -152,9 +155,7 @@ class Resources:
         store = store_of(self._store, kind, self._known)
         row = await read_row(store, kind, *place)
         for attempt in range(_ATTEMPTS_MAX):
-            before = decode(kind, row.value, row.mod_revision)
-            sent = change(decode(kind, row.value, row.mod_revision))
-            after = accept(kind, sent, options, before)
+            before, after, weight = await _changed(kind, row, change, options)
             wanted = after["metadata"].pop("resourceVersion", "")
             if wanted not in ("", "0", str(row.mod_revision)):
                 raise conflict(kind, place[1])
@@ -164,7 +165,7 @@ class Resources:
                 kind=kind, operation="UPDATE", item=after, old=before, client=options
             )
             now = self.timestamp
-            after = await self._prepare(request, now)
+            after = await self._prepare(request, now, weight)
             await self._reviews.check(request)
             if is_unchanged(after, before) and not has_old_rows(store):
                 return before
@@ -276,39 +277,67 @@ class Resources:
         """Assign a pod to a node. Raises `Refused`."""
         await bind(self._store, place, binding, self.timestamp, is_dry_run=options.is_dry_run)
 
-    async def _prepare(self, request: AdmissionRequest, now: str) -> Object:
+    async def _prepare(self, request: AdmissionRequest, now: str, weight: int) -> Object:
         """Return the object of an update as its rules want it. Raises `Refused`."""
-        kind, options = request.kind, request.client
-        after, before = request.item or {}, request.old or {}
-        rules, is_status = rules_of(kind), options.subresource == "status"
-        carry_over(after["metadata"], before["metadata"])
-        rules.default(after)
-        if is_status:
-            rules.prepare_status(after, before)
-        track_update(kind, after, before, options, now)
-        reviewed = await self._reviews.change(request)
-        if is_status and reviewed is not after:
-            rules.prepare_status(reviewed, before)
-        after = request.item = reviewed
-        if not is_status:
-            if options.subresource:
-                rules.prepare_part(after, before, options.subresource)
-            else:
-                rules.prepare_update(after, before)
-            if rules.has_generation and _is_changed(after, before, with_status=rules.counts_status):
-                after["metadata"]["generation"] = before["metadata"].get("generation", 0) + 1
-        causes = Causes()
-        check_change(after["metadata"], before["metadata"], causes)
-        if is_status:
-            rules.check_status(after, before, causes)
-        elif options.subresource:
-            rules.check_part(after, before, options.subresource, causes)
-        else:
-            rules.check_update(after, before, causes)
-        refuse_invalid(kind, after, rules.check_name, causes)
+        before = request.old or {}
+        await offload(weight, _default_update, request, now)
+        sent = request.item
+        after = request.item = await self._reviews.change(request)
+        await offload(weight, _validate_update, request, is_mutated=after is not sent)
         if not is_unchanged(after, before):
-            await self._rule_checks.check(kind, after, before)
+            await self._rule_checks.check(request.kind, after, before)
         return after
+
+
+async def _changed(
+    kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
+) -> tuple[Object, Object, int]:
+    """Return a stored object, what a change makes of it, and their weight. Raises `Refused`."""
+    weight = await weight_of(kind, row.value)
+    before = await offload(weight, decode, kind, row.value, row.mod_revision)
+    live = await offload(weight, decode, kind, row.value, row.mod_revision)
+    if options.change_weight is None:
+        sent = change(live)
+    else:
+        sent = await offload(max(weight, options.change_weight), change, live)
+    if not isinstance(sent, dict):
+        raise bad_request("the result of the patch is not an object")
+    weight = max(weight, await weight_of(kind, sent))
+    return before, await offload(weight, accept, kind, sent, options, before), weight
+
+
+def _default_update(request: AdmissionRequest, now: str) -> None:
+    """Make the object of an update what admission sees."""
+    after, before, rules = request.item or {}, request.old or {}, rules_of(request.kind)
+    carry_over(after["metadata"], before["metadata"])
+    rules.default(after)
+    if request.client.subresource == "status":
+        rules.prepare_status(after, before)
+    track_update(request.kind, after, before, request.client, now)
+
+
+def _validate_update(request: AdmissionRequest, *, is_mutated: bool) -> None:
+    """Complete the object of an update after admission, and validate it. Raises `Refused`."""
+    after, before, rules = request.item or {}, request.old or {}, rules_of(request.kind)
+    subresource = request.client.subresource
+    if subresource != "status":
+        if subresource:
+            rules.prepare_part(after, before, subresource)
+        else:
+            rules.prepare_update(after, before)
+        if rules.has_generation and _is_changed(after, before, with_status=rules.counts_status):
+            after["metadata"]["generation"] = before["metadata"].get("generation", 0) + 1
+    elif is_mutated:
+        rules.prepare_status(after, before)
+    causes = Causes()
+    check_change(after["metadata"], before["metadata"], causes)
+    if subresource == "status":
+        rules.check_status(after, before, causes)
+    elif subresource:
+        rules.check_part(after, before, subresource, causes)
+    else:
+        rules.check_update(after, before, causes)
+    refuse_invalid(request.kind, after, rules.check_name, causes)
 
 
 def _is_changed(after: Object, before: Object, *, with_status: bool) -> bool:

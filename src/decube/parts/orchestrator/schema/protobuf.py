@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.document_limits import TooDeep
+from decube.kit.json_documents import check_limits, decode_json
 from decube.parts.orchestrator.schema.types import own_fields, type_of
 
 if TYPE_CHECKING:
@@ -29,7 +31,7 @@ class Malformed(ValueError):
 
 
 def decode(content: bytes) -> dict[str, Any]:
-    """Return an object. Raises `Malformed`, and `KeyError` for an unknown kind."""
+    """Return an object. Raises `ValueError`, and `KeyError` for an unknown kind."""
     if not content.startswith(MAGIC):
         raise Malformed("the body does not start with the bytes of protobuf")
     envelope = dict(_fields(content[len(MAGIC) :]))
@@ -40,7 +42,8 @@ def decode(content: bytes) -> dict[str, Any]:
     try:
         found = _message(type_of(type_version, kind))(envelope.get(2, b""))
     except RecursionError as error:
-        raise Malformed("the message is nested too deeply") from error
+        raise TooDeep from error
+    check_limits(msgspec.json.encode(found))
     return {"apiVersion": api_version, "kind": kind, **found}
 
 
@@ -170,8 +173,8 @@ def _int_or_text(raw: bytes) -> int | str:
 def _json(raw: bytes) -> Any:  # noqa: ANN401 - any JSON
     content = dict(_fields(raw)).get(1, b"")
     try:
-        return msgspec.json.decode(content) if content else None
-    except msgspec.DecodeError as error:
+        return decode_json(content)[0] if content else None
+    except ValueError as error:
         raise Malformed(f"a field is not JSON: {error}") from error
 
 

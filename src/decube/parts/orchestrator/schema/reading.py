@@ -9,6 +9,7 @@ from __future__ import annotations
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.schema.types import fields_of
 from decube.parts.orchestrator.schema.values import EMPTY, PLAIN, WrongType, refuse
 
@@ -17,16 +18,27 @@ if TYPE_CHECKING:
 
     Reader = Callable[[Any, "Unknown"], Any]
 
+_UNKNOWN_MAX: Final = 100
 _SCHEMA: Final = "apiextensions/v1.JSONSchemaProps"
 
 
 class Unknown(list[list[str]]):
-    """The fields that a type does not have, each as its path from the end to the start."""
+    """The fields that a type does not have, each as its path from the end to the start.
+
+    As in Kubernetes, only the first 100 are kept.
+    """
+
+    def append(self, parts: list[str]) -> None:
+        """Add a field."""
+        if len(self) < _UNKNOWN_MAX:
+            super().append(parts)
 
     @property
     def paths(self) -> list[str]:
         """The paths as they are shown."""
-        return [".".join(reversed(parts)).replace(".[", "[") for parts in self]
+        return [
+            abridged(".".join(map(abridged, reversed(parts))).replace(".[", "[")) for parts in self
+        ]
 
     def add_parent(self, after: int, name: str) -> None:
         """Extend the paths that were added after the first ones."""
@@ -63,13 +75,17 @@ class _Struct:
         self._always: dict[str, Callable[[Unknown], Any]] = {}
 
     def _prepare(self) -> None:
+        readers, always = {}, {}
         for name, field in fields_of(self._name).items():
             # Storage does not distinguish empty lists and maps from none.
             is_collection = field.type.startswith(("[]", "map ", "message "))
             keeps_empty = field.is_pointer or not (field.is_omitted or is_collection)
-            self._readers[name] = (reader_of(field.type), keeps_empty)
+            readers[name] = (reader_of(field.type), keeps_empty)
             if not field.is_omitted:
-                self._always[name] = _empty(field.type, is_pointer=field.is_pointer)
+                always[name] = _empty(field.type, is_pointer=field.is_pointer)
+        # Another thread must find them complete.
+        self._always = always
+        self._readers = readers
 
     def read(self, value: Any, unknown: Unknown) -> dict[str, Any]:  # noqa: ANN401 - any JSON
         if type(value) is not dict:

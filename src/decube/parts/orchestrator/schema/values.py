@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from decube.kit.document_limits import abridged
 from decube.kit.go_base64 import decode_base64
 from decube.parts.orchestrator.schema.quantities import canonical
 
@@ -15,6 +17,9 @@ if TYPE_CHECKING:
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)", re.ASCII)
 _TIMES_MAX: Final = 256
+_TEXT_CHARACTERS_MAX: Final = 128
+"""The length of a time or a quantity, both of which are cached."""
+_HUGE_EXPONENT: Final = re.compile(r"[eE][+-]?[1-9][0-9]{3}")
 _BITS: Final = {"int32": 31, "int64": 63}
 
 
@@ -70,8 +75,11 @@ def _integer(kind: str) -> Callable[[Any], Any]:
 def _quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
         refuse(value, "Quantity")
+    text = str(value)
+    if len(text) > _TEXT_CHARACTERS_MAX or _HUGE_EXPONENT.search(text):
+        raise WrongType(f"the quantity {abridged(text)} has too many digits", "")
     try:
-        return canonical(str(value))
+        return canonical(text)
     except ValueError as error:
         raise WrongType(str(error), "") from error
 
@@ -80,14 +88,11 @@ def _moment(digits: str) -> Callable[[Any], Any]:
     # A status has many times, and most of them are equal.
     @lru_cache(_TIMES_MAX)
     def read_text(value: str) -> str:
-        try:
-            found = datetime.fromisoformat(value) if _TIME.fullmatch(value) else None
-        except ValueError:
-            found = None
-        if found is None:
-            raise WrongType(f'parsing time "{value}" as RFC 3339: it has another form', "")
-        utc = found.astimezone(UTC).replace(tzinfo=None)
-        return f"{utc.isoformat(timespec=digits)}Z"
+        with suppress(ValueError, OverflowError):
+            if len(value) <= _TEXT_CHARACTERS_MAX and _TIME.fullmatch(value):
+                utc = datetime.fromisoformat(value).astimezone(UTC).replace(tzinfo=None)
+                return f"{utc.isoformat(timespec=digits)}Z"
+        raise WrongType(f'parsing time "{abridged(value)}" as RFC 3339: it has another form', "")
 
     def read(value: Any) -> str:  # noqa: ANN401 - any JSON
         return read_text(value) if type(value) is str else refuse(value, "Time")

@@ -29,7 +29,7 @@ async def use_account(pod: Object, known: Known | None) -> None:
     if _MIRROR in metadata.get("annotations", {}):
         if spec.get("serviceAccountName"):
             text = "a mirror pod may not reference service accounts"
-            raise forbidden(_PODS, metadata["name"], text)
+            raise forbidden(_PODS, metadata.get("name", ""), text)
         return
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = _DEFAULT
@@ -51,7 +51,7 @@ async def _account(pod: Object, known: Known) -> Object:
             f"error looking up service account {namespace}/{name}: "
             f'serviceaccount "{name}" not found'
         )
-        raise forbidden(_PODS, metadata["name"], text)
+        raise forbidden(_PODS, metadata.get("name", ""), text)
     return account
 
 

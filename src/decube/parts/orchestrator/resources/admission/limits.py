@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.resources.amounts import Amounts, amounts_of_pod, read_amounts
 from decube.parts.orchestrator.resources.errors import forbidden
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.weights import weight_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,6 +21,7 @@ if TYPE_CHECKING:
 RANGES: Final = kind_of("v1", "LimitRange")
 _PODS: Final = kind_of("v1", "Pod")
 _CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
+_FAULTS_MAX: Final = 256
 _NOTE: Final = "kubernetes.io/limit-ranger"
 
 
@@ -25,16 +29,16 @@ async def set_usual_resources(pod: Object, known: Known | None) -> None:
     """Set the defaults of containers."""
     ranges = [] if known is None else await known.all(RANGES, pod["metadata"]["namespace"])
     for one in ranges:
-        _set_defaults(pod, one["spec"]["limits"] or ())
+        await offload(await _weight(pod, one), _set_defaults, pod, one["spec"]["limits"] or ())
 
 
 async def check_limits(pod: Object, known: Known | None) -> None:
     """Check the limits of a complete pod. Raises `Refused`."""
     ranges = [] if known is None else await known.all(RANGES, pod["metadata"]["namespace"])
     for one in ranges:
-        faults = [fault for limit in one["spec"]["limits"] or () for fault in _faults(pod, limit)]
-        if faults:
-            raise forbidden(_PODS, pod["metadata"]["name"], _joined(faults))
+        found = (fault for limit in one["spec"]["limits"] or () for fault in _faults(pod, limit))
+        if faults := await offload(await _weight(pod, one), _first, found):
+            raise forbidden(_PODS, pod["metadata"].get("name", ""), _joined(faults))
 
 
 async def check_claim_limits(claim: Object, known: Known | None) -> None:
@@ -49,7 +53,18 @@ async def check_claim_limits(claim: Object, known: Known | None) -> None:
             for fault in _range_faults(limit, requests, None)
         ]
         if faults:
-            raise forbidden(_CLAIMS, claim["metadata"]["name"], _joined(faults))
+            raise forbidden(_CLAIMS, claim["metadata"].get("name", ""), _joined(faults))
+
+
+async def _weight(pod: Object, limit_range: Object) -> int:
+    """Return the weight of comparing each container with each limit."""
+    containers = len(pod["spec"]["containers"] or ()) + len(pod["spec"].get("initContainers", ()))
+    limits = await weight_of(RANGES, {"spec": limit_range["spec"]})
+    return await weight_of(_PODS, pod) + containers * limits // 10
+
+
+def _first(faults: Iterator[str]) -> list[str]:
+    return list(islice(faults, _FAULTS_MAX))
 
 
 def _joined(faults: list[str]) -> str:

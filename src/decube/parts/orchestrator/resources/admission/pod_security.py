@@ -16,10 +16,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.resources.causes import Causes
 from decube.parts.orchestrator.resources.errors import forbidden, invalid
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.rows import decode
+from decube.parts.orchestrator.resources.weights import weight_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -92,6 +94,12 @@ async def check_pod_security(request: AdmissionRequest, known: Known) -> None:
     if is_pod and request.old is not None and _images(item) == _images(request.old):
         return
     labels = _labels(decode(_NAMESPACES, row.value, 0))
+    await offload(await weight_of(request.kind, item), _check_pod, request, item, labels)
+
+
+def _check_pod(request: AdmissionRequest, item: Object, labels: Mapping[str, str]) -> None:
+    """Check the pod in an object by the labels of its namespace. Raises `Refused`."""
+    is_pod = request.kind is _PODS
     for name in _PATHS[request.kind.title]:
         item = item.get(name) or {"metadata": {}, "spec": {}}
     enforced, warned = _standard(labels, "enforce"), _standard(labels, "warn")

@@ -39,7 +39,7 @@ _USUAL: Final[Object] = {"value": 0, "preemptionPolicy": "PreemptLowerPriority"}
 
 async def set_priority(pod: Object, known: Known | None) -> None:
     """Set the priority of a pod. Raises `Refused`."""
-    spec, name = pod["spec"], pod["metadata"]["name"]
+    spec, name = pod["spec"], pod["metadata"].get("name", "")
     wanted = spec.get("priorityClassName", "")
     found = await _class_of(wanted, known)
     if found is None:

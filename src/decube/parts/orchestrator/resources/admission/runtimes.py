@@ -19,7 +19,7 @@ async def use_runtime(pod: Object, known: Known | None) -> None:
     """Complete a pod from its RuntimeClass. Raises `Refused`."""
     if known is None:
         return
-    spec, pod_name = pod["spec"], pod["metadata"]["name"]
+    spec, pod_name = pod["spec"], pod["metadata"].get("name", "")
     name, found = spec.get("runtimeClassName"), None
     if name is not None:
         found = await known.get(_CLASSES, "", name)

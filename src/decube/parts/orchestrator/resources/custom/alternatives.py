@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.resources.custom.patterns import matcher
 
 if TYPE_CHECKING:
@@ -59,6 +60,7 @@ def _alternatives(schema: Object, path: str) -> Iterator[tuple[str, Object]]:
 def _check_nested(
     schema: Object, described: Object, path: str, described_at: str, causes: Causes
 ) -> None:
+    path, described_at = abridged(path), abridged(described_at)
     for name, text in _FORBIDDEN.items():
         if schema.get(name):
             causes.forbidden(f"{path}.{name}", text)

@@ -8,16 +8,22 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.resources.causes import Cause, Causes
 from decube.parts.orchestrator.resources.custom.numbers import check_number
-from decube.parts.orchestrator.resources.custom.patterns import matcher
+from decube.parts.orchestrator.resources.custom.patterns import matcher, program_size
 from decube.parts.orchestrator.resources.custom.value_formats import FORMATS, plain_name
+from decube.parts.orchestrator.resources.errors import Refused
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import Object
 
 NEW: Final = object()
 """The old value of one that is new."""
+_STEPS_MAX: Final = 2_000_000
+"""A step is the check of one value by one schema, or as much other work."""
+_CHOICES_PER_STEP: Final = 10
+_BYTES_PER_STEP: Final = 500
 _NAMES: Final = {str: "string", bool: "boolean", int: "integer", float: "number", list: "array"}
 
 
@@ -27,11 +33,14 @@ class Checker:
     def __init__(self, causes: Causes, root: str = "") -> None:
         self._causes = causes
         self._root = root
+        self._steps = 0
 
     def check(self, value: Any, schema: Object, path: str = "", old: Any = NEW) -> None:  # noqa: ANN401
         """Add the causes why a value breaks the rules of a schema."""
         if old is not NEW and old == value and type(old) is type(value):
             return
+        path, choices = abridged(path), schema.get("enum") or ()
+        self._count(1 + (len(choices) + len(schema.get("required", ()))) // _CHOICES_PER_STEP)
         if fault := _type_fault(value, schema):
             wanted, found = fault
             text = f'{path} in body must be of type {wanted}: "{found}"'
@@ -45,12 +54,21 @@ class Checker:
             check_number(value, schema, path, self._field(path), self._causes)
         elif isinstance(value, list):
             self._check_list(value, schema, path, old)
-        choices = schema.get("enum")
         if choices and value not in choices:
-            texts = [one if isinstance(one, str) else json.dumps(one) for one in choices]
+            texts = (name if isinstance(name, str) else json.dumps(name) for name in choices)
             self._causes.unsupported(self._field(path), value, texts)
         if isinstance(value, dict):
             self._check_fields(value, schema, path, old)
+
+    def _count(self, steps: int) -> None:
+        """Limit the work, which grows with both the object and the schema. Raises `Refused`."""
+        self._steps += steps
+        if self._steps > _STEPS_MAX:
+            raise Refused(
+                "RequestEntityTooLarge",
+                f"validating the object takes more than {_STEPS_MAX} steps: split it, or simplify "
+                "the alternatives, enums and patterns of its schema",
+            )
 
     def _field(self, path: str) -> str:
         if not self._root:
@@ -60,6 +78,7 @@ class Checker:
     def _check_text(self, value: str, schema: Object, path: str) -> None:
         field, longest = self._field(path), schema.get("maxLength")
         shortest, pattern = schema.get("minLength", 0), schema.get("pattern")
+        self._count(len(value) * (program_size(pattern) if pattern else 1) // _BYTES_PER_STEP)
         if longest is not None and len(value) > longest:
             self._causes.too_long(field, longest)
         elif len(value) < shortest:
@@ -76,9 +95,10 @@ class Checker:
     def _check_list(self, value: list[Any], schema: Object, path: str, old: Any) -> None:  # noqa: ANN401
         items, size = schema.get("items"), len(value)
         if isinstance(items, dict):
-            before = _by_key(old, schema.get("x-kubernetes-list-map-keys"))
+            keys = schema.get("x-kubernetes-list-map-keys")
+            before = _by_key(old, keys)
             for place, item in enumerate(value):
-                same = before.get(_key(item, schema.get("x-kubernetes-list-map-keys")), NEW)
+                same = before.get(_key(item, keys), NEW) if before else NEW
                 self.check(item, items, f"{path}[{place}]", same)
         fewest, most = schema.get("minItems", 0), schema.get("maxItems")
         if size < fewest:
@@ -89,6 +109,7 @@ class Checker:
 
     def _check_fields(self, value: Object, schema: Object, path: str, old: Any) -> None:  # noqa: ANN401
         size, before = len(value), old if isinstance(old, dict) else {}
+        self._count(size // _CHOICES_PER_STEP)
         fewest, most = schema.get("minProperties", 0), schema.get("maxProperties")
         if size < fewest:
             text = f"{path} in body should have at least {fewest} properties"
@@ -103,6 +124,7 @@ class Checker:
                 self.check(item, inner, place, before.get(name, NEW))
         for name in schema.get("required", ()):
             if name not in value:
+                self._count(1)
                 self._causes.required(self._field(f"{path}.{name}"))
 
     def _check_alternatives(self, value: Any, schema: Object, path: str) -> None:  # noqa: ANN401
@@ -131,10 +153,12 @@ class Checker:
     def _results(self, value: Any, choices: list[Object], path: str) -> list[list[Cause]]:  # noqa: ANN401
         """Return the causes of each schema."""
         found: list[list[Cause]] = []
+        own = self._causes
         for schema in choices:
-            causes = Causes()
-            Checker(causes, self._root).check(value, schema, path)
-            found.append(causes)
+            self._causes = Causes()
+            self.check(value, schema, path)
+            found.append(self._causes)
+        self._causes = own
         return found
 
     def _composite(self, text: str) -> None:

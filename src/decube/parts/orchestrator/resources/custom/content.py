@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.resources import formats
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ def _parts(value: Any, schema: Schema | None, path: str) -> Iterator[tuple[str, 
     """Return the parts of a value that have a schema, with their places."""
     if schema is None:
         return
+    path = abridged(path)
     if isinstance(value, list) and schema.items is not None:
         for number, item in enumerate(value):
             yield f"{path}[{number}]", item, schema.items

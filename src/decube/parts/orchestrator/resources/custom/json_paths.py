@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     Step = Callable[[Any], Iterable[Any]]
 
 _PATHS_MAX: Final = 4096
+_CHARACTERS_MAX: Final = 1024
 _TOKEN: Final = re.compile(
     r"""\.(?P<name>(?:\\.|[^.\[\]\\(){}\s"'])+)"""
     r"""|\[(?P<quote>['"])(?P<quoted>(?:\\.|(?!(?P=quote))[^\\])+)(?P=quote)\]"""
@@ -39,6 +40,8 @@ _OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 @lru_cache(_PATHS_MAX)
 def parse_path(text: str) -> tuple[Step, ...]:
     """Read a path. Raises `ValueError` for one that is invalid or too complex."""
+    if len(text) > _CHARACTERS_MAX:
+        raise ValueError(f"it has more than {_CHARACTERS_MAX} characters")
     steps: list[Step] = []
     place = 1 if text in (".", "") or text.startswith(".[") else 0
     while place < len(text):

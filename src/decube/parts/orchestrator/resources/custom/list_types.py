@@ -62,7 +62,7 @@ def _check_keys(keys: list[str], items: Object, path: str, causes: Causes) -> No
         text = f"must be object if parent array's {_TYPE} is map"
         causes.invalid(f"{path}.items.type", items.get("type", ""), text)
         return
-    fields = items.get("properties", {})
+    fields, required = items.get("properties", {}), set(items.get("required", ()))
     for name in keys:
         place, inner = f"{path}.items.properties[{name}]", fields.get(name)
         if inner is None:
@@ -71,7 +71,7 @@ def _check_keys(keys: list[str], items: Object, path: str, causes: Causes) -> No
         if inner.get("type") in ("array", "object"):
             text = f"must be a scalar type if parent array's {_TYPE} is map"
             causes.invalid(f"{place}.type", items["type"], text)
-        if name not in items.get("required", ()) and inner.get("default") is None:
+        if name not in required and inner.get("default") is None:
             text = f"this property is in {_KEYS}, so it must have a default or be a required"
             causes.required(f"{place}.default", f"{text} property")
         if inner.get("nullable"):

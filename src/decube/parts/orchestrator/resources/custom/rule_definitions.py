@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.document_limits import abridged
+from decube.kit.offload import LARGE, offload
 from decube.parts.orchestrator.resources.custom.rule_messages import Request, Rule, Subject
 from decube.parts.orchestrator.resources.custom.rules import expression_of, uses_old
 
@@ -46,15 +48,7 @@ def check_rule_fields(rules: list[Object], path: str, causes: Causes) -> None:
 
 async def compile_rules(process: RuleProcess, item: Object, causes: Causes) -> None:
     """Add the causes why rules of a definition cannot be compiled. Raises `Refused`."""
-    found = [
-        (f"{path}.{RULES}[{number}].rule", rule, fixed)
-        for place, version in enumerate(item["spec"]["versions"])
-        for path, schema, fixed in _schemas(
-            version["schema"]["openAPIV3Schema"],
-            f"spec.versions[{place}].schema.openAPIV3Schema",
-        )
-        for number, rule in enumerate(schema.get(RULES, ()))
-    ]
+    found = await offload(LARGE, _rules_in, item)
     for field, rule, fixed in found:
         if fixed and uses_old(rule["rule"]):
             text = (
@@ -71,10 +65,24 @@ async def compile_rules(process: RuleProcess, item: Object, causes: Causes) -> N
         causes.invalid(field, rule["rule"], f"compilation failed: {fault.error}")
 
 
+def _rules_in(item: Object) -> list[tuple[str, Object, str]]:
+    """Return the rules of a definition with their fields, and the list without old values."""
+    return [
+        (f"{path}.{RULES}[{number}].rule", rule, fixed)
+        for place, version in enumerate(item["spec"]["versions"])
+        for path, schema, fixed in _schemas(
+            version["schema"]["openAPIV3Schema"],
+            f"spec.versions[{place}].schema.openAPIV3Schema",
+        )
+        for number, rule in enumerate(schema.get(RULES, ()))
+    ]
+
+
 def _schemas(schema: Any, path: str, fixed: str = "") -> Iterator[tuple[str, Object, str]]:  # noqa: ANN401
     """Return all schemas with their places, and the list whose items have no old value."""
     if not isinstance(schema, dict):
         return
+    path = abridged(path)
     yield path, schema, fixed
     for name, inner in schema.get("properties", {}).items():
         is_whole = schema.get("x-kubernetes-map-type") == "atomic"

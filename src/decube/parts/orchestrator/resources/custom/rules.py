@@ -5,6 +5,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+import msgspec
+
+from decube.kit.document_limits import abridged
+from decube.kit.offload import LARGE, offload, weigh
 from decube.parts.orchestrator.resources.causes import OMITTED, Causes
 from decube.parts.orchestrator.resources.custom.rule_messages import (
     Request,
@@ -12,6 +16,7 @@ from decube.parts.orchestrator.resources.custom.rule_messages import (
     Subject,
 )
 from decube.parts.orchestrator.resources.custom.rule_values import cel_value
+from decube.parts.orchestrator.resources.errors import Refused
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,6 +29,7 @@ _RULES: Final = "x-kubernetes-validations"
 _TEXT: Final = re.compile(r"""r?("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')""")
 _OLD: Final = re.compile(r"\boldSelf\b")
 _NEW: Final = object()
+_EVALUATIONS_MAX: Final = 100_000
 _REASONS: Final = {"FieldValueRequired": "required", "FieldValueForbidden": "forbidden"}
 
 
@@ -43,21 +49,35 @@ async def check_rules(
     """Add the causes why an object breaks rules. Raises `Refused`."""
     if not schema.has_rules:
         return
-    old = _NEW if before is None else _visible(before)
-    places = list(_places(_visible(item), old, schema, ""))
+    weight = LARGE + weigh(msgspec.json.encode(item))
+    places, subjects = await offload(weight, _subjects, item, before, schema)
     if not places:
         return
-    subjects = tuple(
+    for fault in await process.ask(Request(subjects)):
+        place = places[fault.place[0]]
+        _report(place, place.rules[fault.place[1]], fault.message, fault.error, causes)
+
+
+def _subjects(
+    item: Object, before: Object | None, schema: Schema
+) -> tuple[list[_Place], tuple[Subject, ...]]:
+    """Return the values that have rules, and the same for the process. Raises `Refused`."""
+    old = _NEW if before is None else _visible(before)
+    places, evaluations = [], 0
+    for place in _places(_visible(item), old, schema, ""):
+        places.append(place)
+        evaluations += len(place.rules)
+        if evaluations > _EVALUATIONS_MAX:
+            text = f"the object needs more than {_EVALUATIONS_MAX} evaluations of rules: split it"
+            raise Refused("RequestEntityTooLarge", text)
+    return places, tuple(
         Subject(
-            tuple(_rule(one) for one in place.rules),
+            tuple(_rule(rule) for rule in place.rules),
             cel_value(place.value, place.schema),
             () if place.old is _NEW else (cel_value(place.old, place.schema),),
         )
         for place in places
     )
-    for fault in await process.ask(Request(subjects)):
-        place = places[fault.place[0]]
-        _report(place, place.rules[fault.place[1]], fault.message, fault.error, causes)
 
 
 def _visible(item: Object) -> Object:
@@ -92,6 +112,7 @@ def _places(value: Any, old: Any, schema: Schema, path: str) -> Iterator[_Place]
     """Return the values whose rules have to be checked. Unchanged values keep what they have."""
     if value is None or not schema.has_rules or (old is not _NEW and old == value):
         return
+    path = abridged(path)
     rules = [
         rule
         for rule in schema.source.get(_RULES, ())

@@ -6,10 +6,12 @@ values are separate, because an object that is already stored can break newer ru
 
 from __future__ import annotations
 
-import copy
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
+from decube.kit.document_limits import EXPANSION_BYTES_MAX, TooLarge
 from decube.parts.orchestrator.resources.patches.managed.shapes import ANY, WHOLE, Shape, shape_of
 from decube.parts.orchestrator.schema.reading import Unknown, read
 from decube.parts.orchestrator.schema.types import META
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 
 IDENTITY: Final = ("apiVersion", "kind", "metadata")
 """The fields of each object, which a schema does not describe."""
+_DEFAULT_OVERHEAD_BYTES: Final = len('"":,')
 
 
 class Schema:
@@ -54,7 +57,8 @@ class Schema:
         return Schema(found) if isinstance(found, dict) else None
 
     @property
-    def _parts(self) -> Iterator[Schema]:
+    def parts(self) -> Iterator[Schema]:
+        """The schemas of all fields, entries and items."""
         yield from self.fields.values()
         yield from (part for part in (self.entries, self.items) if part is not None)
 
@@ -62,12 +66,24 @@ class Schema:
     def has_rules(self) -> bool:
         """Whether the value or a part of it has rules in CEL."""
         found = bool(self.source.get("x-kubernetes-validations"))
-        return found or any(part.has_rules for part in self._parts)
+        return found or any(part.has_rules for part in self.parts)
 
     @cached_property
     def has_defaults(self) -> bool:
         """Whether the value or a part of it has a default."""
-        return self.default is not None or any(part.has_defaults for part in self._parts)
+        return self.default is not None or any(part.has_defaults for part in self.parts)
+
+    @cached_property
+    def defaulted_fields(self) -> dict[str, Schema]:
+        """The schemas of the fields that have a default."""
+        return {name: inner for name, inner in self.fields.items() if inner.default is not None}
+
+    @cached_property
+    def default_json(self) -> bytes:
+        """The default with the defaults of its parts. Raises `TooLarge` and `WrongType`."""
+        if self.default is None:
+            return b"null"
+        return msgspec.json.encode(read_value(self.default, self, Unknown()))
 
     def of_field(self, name: str) -> Schema | None:
         """Return the schema of a field or entry."""
@@ -104,60 +120,79 @@ class Schema:
 def read_object(value: Object, schema: Schema | None, unknown: Unknown) -> Object:
     """Return an object with its identity, without unknown fields, and with its defaults.
 
-    Raises `WrongType` for wrong metadata.
+    Raises `WrongType` for wrong metadata, and `TooLarge`.
     """
-    found = {name: value[name] for name in IDENTITY if name in value}
-    if "metadata" in found:
-        known = len(unknown)
-        found["metadata"] = read(found["metadata"], META, unknown)
-        unknown.add_parent(known, "metadata")
-    rest = {name: item for name, item in value.items() if name not in IDENTITY}
-    return found | _read_fields(rest, schema, unknown)
+    return _Reader(unknown).read_object(value, schema)
 
 
 def read_value(value: Any, schema: Schema | None, unknown: Unknown) -> Any:  # noqa: ANN401
-    """Return a value in the form in which it is stored."""
-    if type(value) is dict:
-        if schema is not None and schema.is_object:
-            return read_object(value, schema, unknown)
-        return _read_fields(value, schema, unknown)
-    if type(value) is list:
-        inner, found = schema and schema.items, []
-        keeps = schema is not None and schema.keeps_unknown and inner is None
-        for place, item in enumerate(value):
-            if keeps:
-                found.append(item)
+    """Return a value in the form in which it is stored. Raises `WrongType` and `TooLarge`."""
+    return _Reader(unknown).read(value, schema)
+
+
+class _Reader:
+    """Reads one value. It limits the sum of the defaults, which each item of a list can get."""
+
+    def __init__(self, unknown: Unknown) -> None:
+        self._unknown = unknown
+        self._default_bytes = 0
+
+    def read_object(self, value: Object, schema: Schema | None) -> Object:
+        found = {name: value[name] for name in IDENTITY if name in value}
+        if "metadata" in found:
+            known = len(self._unknown)
+            found["metadata"] = read(found["metadata"], META, self._unknown)
+            self._unknown.add_parent(known, "metadata")
+        rest = {name: item for name, item in value.items() if name not in IDENTITY}
+        return found | self._read_fields(rest, schema)
+
+    def read(self, value: Any, schema: Schema | None) -> Any:  # noqa: ANN401 - any JSON
+        if type(value) is dict:
+            if schema is not None and schema.is_object:
+                return self.read_object(value, schema)
+            return self._read_fields(value, schema)
+        return self._read_items(value, schema) if type(value) is list else value
+
+    def _read_items(self, value: list[Any], schema: Schema | None) -> list[Any]:
+        inner, unknown = schema and schema.items, self._unknown
+        if schema is not None and schema.keeps_unknown and inner is None:
+            return list(value)
+        found = []
+        for index, item in enumerate(value):
+            if item is None and inner is not None and not inner.is_nullable:
+                found.append(self._default(inner))
                 continue
             known = len(unknown)
-            found.append(_read_present(item, inner, unknown))
-            unknown.add_parent(known, f"[{place}]")
+            found.append(self.read(item, inner))
+            if len(unknown) > known:
+                unknown.add_parent(known, f"[{index}]")
         return found
-    return value
 
+    def _read_fields(self, value: Object, schema: Schema | None) -> Object:
+        found: Object = {}
+        unknown = self._unknown
+        for name, item in value.items():
+            inner = schema and schema.of_field(name)
+            if inner is None and (schema is None or not (schema.keeps_unknown or schema.is_map)):
+                unknown.append([name])
+            elif inner is None and schema is not None and schema.keeps_unknown:
+                found[name] = item
+            elif item is None and inner is not None and not inner.is_nullable:
+                if inner.default is not None:
+                    found[name] = self._default(inner)
+            else:
+                known = len(unknown)
+                found[name] = self.read(item, inner)
+                if len(unknown) > known:
+                    unknown.add_parent(known, name)
+        for name, inner in schema.defaulted_fields.items() if schema is not None else ():
+            if name not in found:
+                self._default_bytes += len(name)
+                found[name] = self._default(inner)
+        return found
 
-def _read_present(value: Any, schema: Schema | None, unknown: Unknown) -> Any:  # noqa: ANN401
-    """Return a value, or the default if it is null and cannot be."""
-    if value is None and schema is not None and not schema.is_nullable:
-        value = copy.deepcopy(schema.default)
-    return read_value(value, schema, unknown)
-
-
-def _read_fields(value: Object, schema: Schema | None, unknown: Unknown) -> Object:
-    found: Object = {}
-    for name, item in value.items():
-        inner = schema and schema.of_field(name)
-        if inner is None and (schema is None or not (schema.keeps_unknown or schema.is_map)):
-            unknown.append([name])
-        elif inner is None and schema is not None and schema.keeps_unknown:
-            found[name] = item
-        elif item is None and inner is not None and not inner.is_nullable:
-            if inner.default is not None:
-                found[name] = copy.deepcopy(inner.default)
-        else:
-            known = len(unknown)
-            found[name] = read_value(item, inner, unknown)
-            unknown.add_parent(known, name)
-    for name, inner in schema.fields.items() if schema is not None else ():
-        if inner.default is not None and name not in found:
-            found[name] = read_value(copy.deepcopy(inner.default), inner, unknown)
-    return found
+    def _default(self, schema: Schema) -> Any:  # noqa: ANN401 - any JSON
+        self._default_bytes += len(schema.default_json) + _DEFAULT_OVERHEAD_BYTES
+        if self._default_bytes > EXPANSION_BYTES_MAX:
+            raise TooLarge(f"its defaults have more than {EXPANSION_BYTES_MAX} bytes")
+        return msgspec.json.decode(schema.default_json)

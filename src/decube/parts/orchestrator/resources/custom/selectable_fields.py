@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.resources.duplicates import with_repeats
+
 if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.causes import Causes
     from decube.parts.orchestrator.resources.kinds import Object
@@ -18,7 +20,7 @@ def check_selectable(version: Object, path: str, causes: Causes) -> None:
     """Check the selectable fields of a version."""
     fields = [one.get("jsonPath", "") for one in version.get("selectableFields") or ()]
     schema = version.get("schema", {}).get("openAPIV3Schema") or {}
-    for number, field in enumerate(fields):
+    for number, field, is_repeated in with_repeats(fields):
         place = f"{path}[{number}].jsonPath"
         if not field:
             causes.required(place)
@@ -32,7 +34,7 @@ def check_selectable(version: Object, path: str, causes: Causes) -> None:
                 "strings with formats are allowed."
             )
             causes.invalid(place, field, text)
-        elif field in fields[:number]:
+        elif is_repeated:
             causes.duplicate(place, field)
     if len(set(fields)) > _MAX:
         causes.too_many(path, len(set(fields)), _MAX)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.document_limits import TooLarge, abridged
 from decube.parts.orchestrator.resources.causes import Causes
 from decube.parts.orchestrator.resources.custom.alternatives import check_alternatives
 from decube.parts.orchestrator.resources.custom.checking import Checker
@@ -48,6 +49,7 @@ def _check(schema: Object, path: str, level: str, causes: Causes, depth: int = 0
     if depth > _DEPTH_MAX:
         causes.forbidden(path, f"a schema can have at most {_DEPTH_MAX} levels")
         return
+    path = abridged(path)
     _check_support(schema, path, causes)
     _check_type(schema, path, level, causes)
     _check_map(schema, path, level, causes)
@@ -167,6 +169,9 @@ def _check_default(schema: Object, path: str, level: str, causes: Causes) -> Non
         return
     try:
         read_value(value, Schema(schema), unknown)
+    except TooLarge as error:
+        causes.forbidden(field, str(error))
+        return
     except WrongType as error:
         causes.invalid(field, value, f"must result in valid metadata: {error}")
         return

@@ -8,11 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.document_limits import TooLarge
+from decube.kit.offload import HUGE
+from decube.parts.orchestrator.resources.custom.costs import cost_of
 from decube.parts.orchestrator.resources.custom.custom_rules import CustomRules
 from decube.parts.orchestrator.resources.custom.schemas import Schema, read_object
 from decube.parts.orchestrator.resources.patches.managed.comparing import ObjectType
 from decube.parts.orchestrator.resources.patches.managed.shapes import WHOLE, Shape, shape_of
 from decube.parts.orchestrator.schema.types import META
+from decube.parts.orchestrator.schema.values import WrongType
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import Object
@@ -68,6 +72,23 @@ class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True):
     def schema(self) -> Schema:
         """The schema. Most kinds of a large project are never used."""
         return Schema(msgspec.json.decode(self.schema_text))
+
+    @cached_property
+    def cost(self) -> int:
+        """The factor by which the schema multiplies the work for an object."""
+        try:
+            return cost_of(self.schema)
+        except (TooLarge, WrongType):  # an object that needs this default is rejected
+            return HUGE
+
+    @property
+    def is_prepared(self) -> bool:
+        """Whether `prepare` has been called."""
+        return "cost" in vars(self)
+
+    def prepare(self) -> None:
+        """Compute all that walks the whole schema, and compile its patterns."""
+        _ = self.schema.has_rules, self.schema.has_defaults, self.managed, self.cost
 
     @cached_property
     def digest(self) -> str:

@@ -19,14 +19,17 @@ if TYPE_CHECKING:
 
 _HOST_LABEL_MAX: Final = 63
 _HOST_MAX: Final = 255
+_DURATION_MAX: Final = 1024
+_EMAIL_MAX: Final = 400
+"""An address has at most 254 characters. The parser recurses for each parenthesis."""
 _TIME: Final = re.compile(
     r"\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(?:\.\d+)?(?:[Zz]|[+-]\d\d:\d\d)", re.ASCII
 )
 _UNITS: Final = "ns|us|µs|μs|ms|s|m|h"
 _LONG_UNITS: Final = "nano|micro|milli|sec|min|hr|hour|day|week|wk|d|w"
 _DURATION: Final = re.compile(
-    rf"[+-]?(?:0|(?:(?:\d+\.?\d*|\.\d+)(?:{_UNITS}))+)"
-    rf"|(?:\d+\s*(?:{_UNITS}|(?:{_LONG_UNITS})(?:second)?s?)\s*)+"
+    rf"[+-]?(?:0|(?:(?:\d++\.?\d*+|\.\d++)(?:{_UNITS}))+)"
+    rf"|(?:\d++\s*+(?:{_UNITS}|(?:{_LONG_UNITS})(?:second)?s?)\s*)+"
 )
 
 
@@ -82,8 +85,8 @@ FORMATS: Final[dict[str, Check]] = {
     "cidr": lambda text: "/" in text and readable_by(ip_interface)(text),
     "date": readable_by(date.fromisoformat),
     "datetime": _moment,
-    "duration": _DURATION.fullmatch,
-    "email": lambda text: "@" in parseaddr(text)[1],
+    "duration": lambda text: len(text) <= _DURATION_MAX and _DURATION.fullmatch(text),
+    "email": lambda text: len(text) <= _EMAIL_MAX and "@" in parseaddr(text)[1],
     "hexcolor": _pattern(r"#?(?:[0-9a-f]{3}|[0-9a-f]{6})"),
     "hostname": _hostname,
     "ipv4": readable_by(IPv4Address),

@@ -2,9 +2,18 @@
 
 from __future__ import annotations
 
-import copy
 from typing import Any, Final
 
+import msgspec
+
+from decube.kit.document_limits import (
+    EXPANSION_BYTES_MAX,
+    VALUES_MAX,
+    TooDeep,
+    TooLarge,
+    too_many_values,
+)
+from decube.kit.json_documents import check_limits, count_values
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 
 _OPERATIONS_MAX: Final = 10_000
@@ -24,19 +33,45 @@ def apply_operations(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any 
             f"The allowed maximum operations in a JSON patch is {_OPERATIONS_MAX}, got "
             f"{len(operations)}",
         )
-    document = [copy.deepcopy(value)]
-    for operation in operations:
-        try:
-            _apply(document, operation)
-        except (KeyError, IndexError, TypeError, ValueError) as error:
-            raise Refused(
-                "Invalid",
-                f"the server rejected our request due to an error in our request: {error}",
-            ) from error
+    # Operations modify both in place, and a patch is applied again after a conflict.
+    document, copies = [_copy(value)], _Copies()
+    try:
+        for operation in _copy(operations):
+            _apply(document, operation, copies)
+        check_limits(msgspec.json.encode(document[0]))
+    except TooLarge as error:
+        raise Refused("RequestEntityTooLarge", f"the result is too large: {error}") from error
+    except (LookupError, TypeError, ValueError, AttributeError, RecursionError) as error:
+        reason = TooDeep() if isinstance(error, RecursionError) else error
+        raise Refused(
+            "Invalid", f"the server rejected our request due to an error in our request: {reason}"
+        ) from error
     return document[0]
 
 
-def _apply(document: list[Any], operation: dict[str, Any]) -> None:
+def _copy(value: Any) -> Any:  # noqa: ANN401 - any JSON
+    return msgspec.json.decode(msgspec.json.encode(value))
+
+
+class _Copies:
+    """Limits the sum of all copies: each can double the document."""
+
+    def __init__(self) -> None:
+        self._bytes = self._values = 0
+
+    def copy(self, value: Any) -> Any:  # noqa: ANN401 - any JSON
+        """Return a copy. Raises `TooLarge`."""
+        encoded = msgspec.json.encode(value)
+        self._bytes += len(encoded)
+        if self._bytes > EXPANSION_BYTES_MAX:
+            raise TooLarge(f"the copies of the patch have more than {EXPANSION_BYTES_MAX} bytes")
+        self._values += count_values(encoded)
+        if self._values > VALUES_MAX:
+            raise too_many_values()
+        return msgspec.json.decode(encoded)
+
+
+def _apply(document: list[Any], operation: dict[str, Any], copies: _Copies) -> None:
     path = _path(operation["path"])
     match operation["op"]:
         case "add":
@@ -52,7 +87,7 @@ def _apply(document: list[Any], operation: dict[str, Any]) -> None:
             _add(document, path, _remove(document, _path(operation["from"])))
         case "copy":
             parent, name = _find(document, _path(operation["from"]))
-            _add(document, path, copy.deepcopy(_item(parent, name)))
+            _add(document, path, copies.copy(_item(parent, name)))
         case "test":
             parent, name = _find(document, path)
             if _item(parent, name) != operation["value"]:

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.resources.amounts import (
     Amounts,
     added,
@@ -33,6 +34,7 @@ from decube.parts.orchestrator.resources.quotas.usage import (
 )
 from decube.parts.orchestrator.resources.rows import encode
 from decube.parts.orchestrator.resources.swapping import NOTHING, Besides, is_at
+from decube.parts.orchestrator.resources.weights import weight_of
 from decube.store.types import Put
 
 if TYPE_CHECKING:
@@ -80,7 +82,8 @@ class Charging:
         lock = self._locks.setdefault(namespace, asyncio.Lock())
         async with lock:
             quotas = await known.all(QUOTAS, namespace)
-            yield self._charges(kind, item, before, quotas)
+            weight = await weight_of(kind, item) if kind in (PODS, SERVICES) else 0
+            yield await offload(weight, self._charges, kind, item, before, quotas)
 
     def _charges(
         self, kind: ResourceKind, item: Object, before: Object | None, quotas: list[Object]

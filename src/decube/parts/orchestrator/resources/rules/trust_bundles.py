@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cryptography import x509
 
 from decube.parts.orchestrator.resources import formats
+from decube.parts.orchestrator.resources.duplicates import with_repeats
 from decube.parts.orchestrator.resources.rules.base import Data
 
 if TYPE_CHECKING:
@@ -60,10 +61,10 @@ def _fault(bundle: str) -> str:
         certificates = x509.load_pem_x509_certificates(bundle.encode())
     except ValueError:
         return "an entry does not parse as X.509"
-    for number, certificate in enumerate(certificates):
+    for number, certificate, is_repeated in with_repeats(certificates):
         if not _is_authority(certificate):
             return f"entry {number} does not have the CA bit set"
-        if certificate in certificates[:number]:
+        if is_repeated:
             return f"duplicate trust anchor (indices [{certificates.index(certificate)} {number}])"
     return ""
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.resources.admission.expressions import data_of, excluded_by
 from decube.parts.orchestrator.resources.admission.versions import object_in, request_in
 from decube.parts.orchestrator.resources.admission.webhooks.answers import (
@@ -33,6 +34,7 @@ from decube.parts.orchestrator.resources.errors import (
     internal_error,
 )
 from decube.parts.orchestrator.resources.patches.operations import apply_operations
+from decube.parts.orchestrator.resources.weights import weight_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -153,9 +155,10 @@ class Webhooks:
             text = "attempted to modify the object, which is not supported for this operation"
             raise internal_error(f'admission webhook "{hook.name}" {text}')
         try:
-            patched = apply_operations(seen.item, operations)
+            weight = await weight_of(request.kind, seen.item) + len(operations)
+            patched = await offload(weight, apply_operations, seen.item, operations)
             patched = await object_in(patched, request.kind, self._known.converter)
-            item = self._complete(request, patched)
+            item = await offload(weight, self._complete, request, patched)
         except Refused as error:
             raise internal_error(error.message) from error
         is_changed = item != request.item

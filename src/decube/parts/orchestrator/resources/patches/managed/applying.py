@@ -5,7 +5,6 @@ It is a conflict if another manager has another value for a field, unless the cl
 
 from __future__ import annotations
 
-from functools import reduce
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -36,6 +35,7 @@ from decube.parts.orchestrator.resources.patches.managed.sets import (
     difference,
     intersection,
     union,
+    union_all,
     without,
 )
 from decube.parts.orchestrator.resources.patches.managed.updating import release
@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.patches.managed.comparing import ObjectType
     from decube.parts.orchestrator.resources.patches.managed.shapes import Shape
 
+_FAULTS_MAX: Final = 100
 _BEFORE: Final = "before-first-apply"
 
 
@@ -80,7 +81,7 @@ def apply(
     managers[name] = entry
     item = merge(live, config, shape)
     if last is not None:
-        owned = reduce(union, (one["fieldsV1"] for one in managers.values()), mentioned)
+        owned = union_all([mentioned, *(other["fieldsV1"] for other in managers.values())])
         if difference(last["fieldsV1"], owned):
             item = _pruned(item, last["fieldsV1"], owned, shape)
     changes = compare(managed_part(live), managed_part(item), shape).without(writer.ignored)
@@ -100,7 +101,9 @@ def configured(config: Object, shape: Shape) -> Fields:
     mentioned = Mentioned()
     found = mentioned.read(config, shape)
     if faults := mentioned.faults:
-        raise Malformed(faults[0] if len(faults) == 1 else "\n  ".join(["errors:", *faults]))
+        raise Malformed(
+            faults[0] if len(faults) == 1 else "\n  ".join(["errors:", *faults[:_FAULTS_MAX]])
+        )
     return found
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.resources.patches.managed.sets import MEMBER, SELF, Fields, paths
 from decube.parts.orchestrator.resources.patches.managed.shapes import ANY, Shape
 
@@ -21,6 +22,7 @@ class Mentioned:
         """Return the fields in a value."""
         if shape.is_whole or not value:
             return {}
+        path = abridged(path)
         if isinstance(value, dict):
             return self._read_map(value, shape, path)
         return self._read_list(value, shape, path) if isinstance(value, list) else {}

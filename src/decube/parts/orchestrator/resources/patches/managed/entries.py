@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from decube.parts.orchestrator.resources.patches.managed.sets import Fields, canonical, union
+from decube.parts.orchestrator.resources.patches.managed.sets import Fields, canonical, union_all
 
 APPLY: Final = "Apply"
 UPDATE: Final = "Update"
@@ -93,6 +93,7 @@ def merge_oldest(managers: Managers) -> None:
         return
     updates.sort(key=lambda name: (managers[name].get("time") or "", name))
     first: dict[str, Identity] = {}
+    merged: dict[Identity, list[Fields]] = {}
     for name in updates:
         entry = managers[name]
         version = entry["apiVersion"]
@@ -101,16 +102,19 @@ def merge_oldest(managers: Managers) -> None:
             continue
         bucket = (_ANCIENT, UPDATE, version, "")
         base = managers[bucket] if bucket in managers else managers.pop(first[version])
+        merged.setdefault(bucket, [base["fieldsV1"]]).append(entry["fieldsV1"])
         managers[bucket] = {
             "manager": _ANCIENT,
             "operation": UPDATE,
             "apiVersion": version,
             **({"time": entry["time"]} if entry.get("time") else {}),
             "fieldsType": "FieldsV1",
-            "fieldsV1": union(entry["fieldsV1"], base["fieldsV1"]),
+            "fieldsV1": {},
         }
         if name != bucket:
             del managers[name]
         extra -= 1
         if not extra:
-            return
+            break
+    for bucket, sets in merged.items():
+        managers[bucket]["fieldsV1"] = union_all(reversed(sets))

@@ -9,9 +9,9 @@ and has no conflict with what other commands of `decube` changed.
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.json_documents import decode_json
 from decube.parts.orchestrator.resources.patches.managed.applying import (
     Applied,
     Conflicts,
@@ -36,6 +36,7 @@ from decube.parts.orchestrator.resources.patches.managed.sets import (
     difference,
     intersection,
     union,
+    union_all,
 )
 
 if TYPE_CHECKING:
@@ -83,12 +84,12 @@ def apply_as(
 def _taken_over(live: Object, writer: Writer) -> Object:
     """Return an object as if a writer had applied what client-side `kubectl apply` has."""
     managers = read_entries(live["metadata"].get("managedFields"))
-    taken: Fields = {}
+    applied = []
     for name, entry in managers.items():
         if entry.get("manager") == _CLIENT_SIDE:
-            taken = union(taken, difference(entry["fieldsV1"], _KEPT))
+            applied.append(difference(entry["fieldsV1"], _KEPT))
             managers[name] = {**entry, "fieldsV1": intersection(entry["fieldsV1"], _KEPT)}
-    if not taken:
+    if not (taken := union_all(applied)):
         return live
     name = identity(writer.entry(APPLY, {}))
     managers[name] = writer.entry(APPLY, union(managers.get(name, {}).get("fieldsV1", {}), taken))
@@ -100,7 +101,7 @@ def _allowed(live: Object, shape: Shape) -> Fields:
     """Return the fields that are as kubectl applied them last."""
     annotations = live["metadata"].get("annotations") or {}
     try:
-        last = json.loads(annotations.get(_ANNOTATION) or "{}")
+        last, _ = decode_json((annotations.get(_ANNOTATION) or "{}").encode())
         if not isinstance(last, dict) or last.get("apiVersion") != live["apiVersion"]:
             return {}
         fields = without_unmanaged(configured(last, shape))

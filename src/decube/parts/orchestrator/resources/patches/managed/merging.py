@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter, deque
 from typing import Any
 
 from decube.parts.orchestrator.resources.patches.managed.sets import Fields, is_member
@@ -32,10 +33,12 @@ def _merge_lists(live: list[Any], config: list[Any], shape: Shape) -> list[Any]:
     items, merged = shape.items or ANY, []
     steps = [shape.step(item) for item in live]
     # Repeated items are not merged with a new one.
-    olds = {step: item for step, item in zip(steps, live, strict=True) if steps.count(step) == 1}
+    counts = Counter(steps)
+    olds = {step: item for step, item in zip(steps, live, strict=True) if counts[step] == 1}
     wanted = {shape.step(item): item for item in config}
     order = list(wanted)
-    shared = [step for step in order if step in steps]
+    positions = {step: position for position, step in enumerate(order)}
+    shared = deque(step for step in order if step in counts)
     place = at = 0
     while place < len(live) or at < len(order):
         step = steps[place] if place < len(live) else None
@@ -50,12 +53,12 @@ def _merge_lists(live: list[Any], config: list[Any], shape: Shape) -> list[Any]:
         if step not in (None, name) and shared and shared[0] != step:
             place += 1
             continue
-        if step is not None and (step == name or step in order[:at]):
+        if step is not None and positions[step] <= at:
             place += 1
         merged.append(merge(olds[name], wanted[name], items) if name in olds else wanted[name])
         at += 1
         if shared and shared[0] == name:
-            del shared[0]
+            shared.popleft()
     return merged
 
 

@@ -17,8 +17,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.document_limits import abridged
+from decube.kit.json_documents import decode_json
+
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
 Fields = dict[str, Any]
 SELF: Final = "."
@@ -40,6 +43,20 @@ def union(one: Fields, other: Fields) -> Fields:
         elif mine != node:
             found[step] = union(mine or _OPENED, node or _OPENED)
     return found
+
+
+def union_all(sets: Iterable[Fields]) -> Fields:
+    """Return the paths that are in any set. Repeated calls of `union` would take quadratic time."""
+    nodes_at: dict[str, list[Fields]] = {}
+    for fields in sets:
+        for step, node in fields.items():
+            nodes_at.setdefault(step, []).append(node)
+    return {
+        step: union_all(node or _OPENED for node in nodes)
+        if len(nodes) > 1 and any(nodes)
+        else nodes[0]
+        for step, nodes in nodes_at.items()
+    }
 
 
 def difference(one: Fields, other: Fields) -> Fields:
@@ -114,7 +131,7 @@ def _canonical_step(step: str) -> str:
     start, colon, text = step.partition(":")
     if start == "f" and colon:
         return step
-    value = json.loads(text) if start in ("k", "v", "i") else None
+    value = decode_json(text.encode())[0] if start in ("k", "v", "i") else None
     if value is None or (start == "k") is not isinstance(value, dict):
         raise ValueError(f"{step} is not a step to a field")
     return step_of(start, value)
@@ -122,6 +139,7 @@ def _canonical_step(step: str) -> str:
 
 def paths(fields: Fields, start: str = "") -> Iterator[str]:
     """Yield the paths of a set as messages show them: `.spec.containers[name="a"].image`."""
+    start = abridged(start)
     steps = sorted((step for step in fields if step != SELF), key=_order)
     for step in steps:
         if is_member(fields[step]):
@@ -137,7 +155,10 @@ def _order(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
         return start, [(text, False, 0)]
     value = json.loads(text)
     keys = value.items() if isinstance(value, dict) else [("", value)]
-    return start, [(name, isinstance(item, str), item) for name, item in keys]
+    return start, [
+        (name, False, item) if isinstance(item, int | float) else (name, True, str(item))
+        for name, item in keys
+    ]
 
 
 def _shown(step: str) -> str:

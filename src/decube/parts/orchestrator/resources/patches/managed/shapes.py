@@ -20,6 +20,7 @@ _ATOMIC: Final = "atomic"
 _GRANULAR: Final = "granular"
 _SET: Final = "set"
 _STEPS_MAX: Final = 4096
+_KEY_MAX: Final = 256
 # The only keys with a default. Clients leave them out.
 _KEY_DEFAULTS: Final = {"protocol": "TCP"}
 
@@ -61,10 +62,11 @@ class Shape:
             return step_of("v", item)
         names = tuple(self.keys)
         values = [item.get(name, default) for name, default in self.keys.items()]
-        try:
-            return _keyed_step(names, *values)
-        except TypeError:  # a client sent a map or list as a key
-            return step_of("k", dict(zip(names, values, strict=True)))
+        for value in values:
+            # A client can send a map or a list as a key, and the cache must not keep long texts.
+            if isinstance(value, dict | list) or (type(value) is str and len(value) > _KEY_MAX):
+                return _keyed_step.__wrapped__(names, *values)
+        return _keyed_step(names, *values)
 
 
 @lru_cache(_STEPS_MAX, typed=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.resources.duplicates import with_repeats
 from decube.parts.orchestrator.resources.formats import qualified_name
 from decube.parts.orchestrator.resources.rules.admission.policy_parts import (
     check_binding,
@@ -53,10 +54,10 @@ class Bindings(Rules):
         spec = item["spec"]
         check_binding(spec, causes)
         field, actions = "spec.validationActions", spec.get("validationActions") or []
-        for number, action in enumerate(actions):
+        for number, action, is_repeated in with_repeats(actions):
             if action not in _ACTIONS:
                 causes.unsupported(f"{field}[{number}]", action, _ACTIONS)
-            if action in actions[:number]:
+            if is_repeated:
                 causes.duplicate(f"{field}[{number}]", action)
         if {"Deny", "Warn"} <= set(actions):
             text = (

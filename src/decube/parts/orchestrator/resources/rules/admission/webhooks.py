@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from decube.parts.orchestrator.resources import formats
+from decube.parts.orchestrator.resources.duplicates import with_repeats
 from decube.parts.orchestrator.resources.rules.admission.choices import (
     check_choice,
     check_rule,
@@ -133,8 +134,8 @@ def check_review_versions(versions: list[str], field: str, causes: Causes) -> No
     if not versions:
         causes.required(field, f"must specify one of {known}")
         return
-    for number, version in enumerate(versions):
-        if version in versions[:number]:
+    for number, version, is_repeated in with_repeats(versions):
+        if is_repeated:
             causes.invalid(f"{field}[{number}]", version, "duplicate version")
     if not set(versions) & set(_VERSIONS):
         causes.invalid(field, versions, f"must include at least one of {known}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.resources import formats
@@ -105,14 +106,12 @@ def _check_label_keys(term: Object, name: str, at: str, causes: Causes) -> None:
         causes.forbidden(f"{at}.{name}", "must not be specified when labelSelector is not set")
         return
     selector = term.get("labelSelector", {})
-    selected = [
-        *selector.get("matchLabels", ()),
-        *(condition["key"] for condition in selector.get("matchExpressions", ())),
-    ]
+    selected = Counter(condition["key"] for condition in selector.get("matchExpressions", ()))
+    selected.update(selector.get("matchLabels", {}).keys())
     for number, key in enumerate(keys):
         check_form(key, formats.qualified_name, f"{at}.{name}[{number}]", causes)
         # The pod's own value was added once.
-        if name == "matchLabelKeys" and selected.count(key) > 1:
+        if name == "matchLabelKeys" and selected[key] > 1:
             text = "exists in both matchLabelKeys and labelSelector"
             causes.invalid(f"{at}[{number}]", key, text)
 

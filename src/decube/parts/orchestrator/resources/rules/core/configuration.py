@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import base64
-import json
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.json_documents import decode_json
 from decube.parts.orchestrator.resources import formats
 from decube.parts.orchestrator.resources.causes import IMMUTABLE
 from decube.parts.orchestrator.resources.rules.base import Data
@@ -93,7 +93,7 @@ def _size(data: dict[str, str]) -> int:
 
 def _check_json(text: str, field: str, causes: Causes) -> None:
     try:
-        is_object = isinstance(json.loads(base64.b64decode(text)), dict)
+        is_object = isinstance(decode_json(base64.b64decode(text))[0], dict)
     except ValueError:
         is_object = False
     if not is_object:

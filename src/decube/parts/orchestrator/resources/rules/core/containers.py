@@ -31,6 +31,7 @@ from decube.parts.orchestrator.resources.rules.core.values import (
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from collections.abc import Set as AbstractSet
 
     from decube.parts.orchestrator.resources.causes import Causes
     from decube.parts.orchestrator.resources.kinds import Object
@@ -48,6 +49,7 @@ class Surroundings(NamedTuple):
 
     volumes: Mapping[str, Object]
     spec: Object
+    claims: AbstractSet[str]
 
 
 def default_container(container: Object) -> None:
@@ -116,7 +118,7 @@ def _check_container(container: Object, around: Surroundings, at: str, causes: C
     check_choice(container["imagePullPolicy"], PULL_POLICIES, f"{at}.imagePullPolicy", causes)
     if resources := container.get("resources"):
         check_requirements(resources, f"{at}.resources", causes)
-        _check_claims(resources, around.spec, f"{at}.resources.claims", causes)
+        _check_claims(resources, around.claims, f"{at}.resources.claims", causes)
     _check_resizing(container, around.spec, f"{at}.resizePolicy", causes)
     if context := container.get("securityContext"):
         has_host_users = around.spec.get("hostUsers", True)
@@ -153,9 +155,8 @@ def _check_host_ports(containers: list[Object] | tuple[()], at: str, causes: Cau
             used.add(key)
 
 
-def _check_claims(resources: Object, spec: Object, at: str, causes: Causes) -> None:
+def _check_claims(resources: Object, known: AbstractSet[str], at: str, causes: Causes) -> None:
     """Check that devices of a container are among those of its pod."""
-    known = {claim["name"] for claim in spec.get("resourceClaims", ())}
     for number, claim in enumerate(resources.get("claims", ())):
         if not claim["name"]:
             causes.required(f"{at}[{number}]")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.resources.duplicates import with_repeats
 from decube.parts.orchestrator.resources.rules.core.base import CoreRules
 from decube.parts.orchestrator.resources.rules.core.requirements import check_amount, round_amounts
 from decube.parts.orchestrator.resources.rules.core.taints import check_taints
@@ -57,9 +58,10 @@ class Nodes(CoreRules):
         """Check the resources and addresses."""
         _check_amounts(item["status"], causes)
         addresses = item["status"].get("addresses", [])
-        for number, address in enumerate(addresses):
-            if address in addresses[:number]:
-                causes.duplicate(f"status.addresses[{number}]", address)
+        pairs = ((address["type"], address["address"]) for address in addresses)
+        for number, _, is_repeated in with_repeats(pairs):
+            if is_repeated:
+                causes.duplicate(f"status.addresses[{number}]", addresses[number])
 
 
 def _check_amounts(status: Object, causes: Causes) -> None:

@@ -62,11 +62,13 @@ def _check_deadline(now: Object, old: Object, causes: Causes) -> None:
 
 
 def _check_tolerations(now: Object, old: Object, causes: Causes) -> None:
-    def without_time(toleration: Object) -> Object:
-        return {name: value for name, value in toleration.items() if name != "tolerationSeconds"}
+    def without_time(spec: Object) -> set[frozenset[tuple[str, str]]]:
+        return {
+            frozenset(field for field in toleration.items() if field[0] != "tolerationSeconds")
+            for toleration in spec.get("tolerations", ())
+        }
 
-    found = [without_time(one) for one in now.get("tolerations", ())]
-    if any(without_time(one) not in found for one in old.get("tolerations", ())):
+    if not without_time(old) <= without_time(now):
         text = "existing toleration can not be modified except its tolerationSeconds"
         causes.forbidden("spec.tolerations", text)
 

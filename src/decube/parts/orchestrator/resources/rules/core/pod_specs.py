@@ -80,7 +80,8 @@ def check_template(template: Object, field: str, causes: Causes) -> None:
 def check_pod_spec(spec: Object, field: str, causes: Causes) -> None:
     """Check a pod's spec that has its defaults, also one in a template."""
     volumes = check_volumes(spec.get("volumes", []), f"{field}.volumes", causes)
-    check_containers(Surroundings(volumes, spec), field, causes)
+    claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
+    check_containers(Surroundings(volumes, spec, claims), field, causes)
     check_requirements(spec.get("resources", {}), f"{field}.resources", causes, check_pod_resource)
     check_requirements({"limits": spec.get("overhead", {})}, f"{field}.overhead", causes)
     if spec["restartPolicy"] not in RESTART_POLICIES:

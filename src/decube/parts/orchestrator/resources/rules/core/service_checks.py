@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.resources import formats
+from decube.parts.orchestrator.resources.duplicates import with_repeats
 from decube.parts.orchestrator.resources.metadata import check_labels
 from decube.parts.orchestrator.resources.rules.core.endpoints import check_endpoint_ip
 from decube.parts.orchestrator.resources.rules.core.values import (
@@ -90,10 +91,10 @@ def _check_addresses(spec: Object, causes: Causes) -> None:
         text = "must be empty when `clusterIP` is not specified"
         causes.invalid("spec.clusterIPs", addresses, text)
     families = spec.get("ipFamilies", [])
-    for number, family in enumerate(families):
+    for number, family, is_repeated in with_repeats(families):
         if family not in _FAMILIES:
             causes.unsupported(f"spec.ipFamilies[{number}]", family, _FAMILIES)
-        if family in families[:number]:
+        if is_repeated:
             causes.duplicate(f"spec.ipFamilies[{number}]", family)
     if spec.get("ipFamilyPolicy", "SingleStack") not in _FAMILY_POLICIES:
         causes.unsupported("spec.ipFamilyPolicy", spec["ipFamilyPolicy"], _FAMILY_POLICIES)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.resources import formats
 from decube.parts.orchestrator.resources.causes import OMITTED
+from decube.parts.orchestrator.resources.duplicates import with_repeats
 from decube.parts.orchestrator.resources.rules.core.values import check_form
 from decube.parts.orchestrator.resources.rules.workloads.indexes import read_indexes
 
@@ -72,11 +73,11 @@ def _check_codes(codes: Object, names: set[str], at: str, causes: Causes) -> Non
         causes.invalid(f"{at}.values", values, "at least one value is required")
     elif len(values) > _VALUES_MAX:
         causes.too_many(f"{at}.values", len(values), _VALUES_MAX)
-    for number, value in enumerate(values):
+    for number, value, is_repeated in with_repeats(values):
         if codes.get("operator") == "In" and not value:
             text = "must not be 0 for the In operator"
             causes.invalid(f"{at}.values[{number}]", value, text)
-        if value in values[:number]:
+        if is_repeated:
             causes.duplicate(f"{at}.values[{number}]", value)
     if any(first > second for first, second in pairwise(values)):
         causes.invalid(f"{at}.values", values, "must be ordered")

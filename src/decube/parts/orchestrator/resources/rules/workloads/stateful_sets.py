@@ -87,7 +87,8 @@ def _with_claims(spec: Object) -> Object:
     """Return the template with the volumes that each pod gets from its claims."""
     names = [claim["metadata"].get("name", "") for claim in spec.get("volumeClaimTemplates", ())]
     pod = spec["template"]["spec"]
-    others = [volume for volume in pod.get("volumes", ()) if volume["name"] not in names]
+    claimed = set(names)
+    others = [volume for volume in pod.get("volumes", ()) if volume["name"] not in claimed]
     claims = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in names]
     return {**spec["template"], "spec": {**pod, "volumes": [*claims, *others]}}
 

@@ -1,0 +1,76 @@
+"""Runs CPU-bound work on large inputs in a thread, so that the event loop keeps serving.
+
+The *weight* of an input estimates that work. A JSON value or 100 bytes weigh 1, and cost at most
+some 60 microseconds in any step of a request. Light work runs inline and pays nothing. Other work
+goes to one of two threads, so that an ordinary large object never waits for a huge one.
+
+A thread shares the GIL with the loop. So the function must be Python code, or call C code that ends
+within milliseconds, and it must not touch state that the loop changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+LARGE: Final = 1_000
+"""The least weight that leaves the loop."""
+HUGE: Final = 30_000
+_BYTES_PER_UNIT: Final = 100
+_SWITCH_INTERVAL_S: Final = 0.0005
+"""The loop waits this long for the GIL after each system call. Python's default is 5 ms."""
+
+_large: Final = ThreadPoolExecutor(1, "decube-large")
+_huge: Final = ThreadPoolExecutor(1, "decube-huge")
+
+
+def weigh(json_text: bytes) -> int:
+    """Return the weight of a JSON text. Punctuation within its strings counts too."""
+    values = json_text.count(b",") + json_text.count(b"{") + json_text.count(b"[")
+    return values + len(json_text) // _BYTES_PER_UNIT
+
+
+async def offload(
+    weight: int, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs
+) -> T:
+    """Call a function, in a thread if its input is not light."""
+    if weight < LARGE:
+        return function(*arguments, **keywords)
+
+    def run() -> T:
+        with _quick_switches:
+            return function(*arguments, **keywords)
+
+    return await asyncio.get_running_loop().run_in_executor(_large if weight < HUGE else _huge, run)
+
+
+class _QuickSwitches:
+    """Shortens the switch interval of the interpreter while a thread works."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._threads = 0
+        self._usual_s = sys.getswitchinterval()
+
+    def __enter__(self) -> None:
+        with self._lock:
+            self._threads += 1
+            sys.setswitchinterval(_SWITCH_INTERVAL_S)
+
+    def __exit__(self, *_: object) -> None:
+        with self._lock:
+            self._threads -= 1
+            if not self._threads:
+                sys.setswitchinterval(self._usual_s)
+
+
+_quick_switches: Final = _QuickSwitches()
