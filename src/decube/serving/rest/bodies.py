@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 
+from decube.kit.offload import offload, weigh
 from decube.model.names import shown
 from decube.serving.rest.charsets import to_utf8
 from decube.serving.rest.errors import Problem
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 S = TypeVar("S", bound=msgspec.Struct)
 
 _BAD_REQUEST, _UNSUPPORTED_MEDIA_TYPE, _UNPROCESSABLE = 400, 415, 422
+_VALUES_PER_UNIT = 10
+"""Decoding alone is much faster than the slowest step of a request."""
 
 # msgspec reports the position only as text.
 _AT_BYTE = re.compile(r"(?:JSON is malformed: )?(?P<reason>.*) \(byte (?P<byte>\d+)\)", re.DOTALL)
@@ -42,6 +45,10 @@ class BodyReader(Generic[S]):
     def __init__(self, shape: type[S]) -> None:
         self._decoder = msgspec.json.Decoder(shape)
         self._shape = shape
+
+    async def read_large(self, scope: Scope, body: bytes) -> S:
+        """Decode a body that can have long lists or maps, in a thread if so. Raises `Problem`."""
+        return await offload(weigh(body) // _VALUES_PER_UNIT, self.read, scope, body)
 
     def read(self, scope: Scope, body: bytes) -> S:
         """Decode a body. Raises `Problem`."""
@@ -59,20 +66,26 @@ class BodyReader(Generic[S]):
             raise Problem(_BAD_REQUEST, "invalid", "the body is nested too deeply") from error
         except msgspec.DecodeError as error:
             raise _bad_json(str(error), body) from error
-        # msgspec silently uses the last of two keys. Reading a typical body again takes a few
-        # microseconds.
-        _every_key_once(body.decode())
+        # msgspec silently uses the last of two keys.
+        try:
+            _every_key_once(body.decode())
+        except (RecursionError, ValueError) as error:  # in a field that the shape does not read
+            raise Problem(_BAD_REQUEST, "invalid", f"the body cannot be read: {error}") from error
         return decoded
 
 
 def _refuse_repeated(pairs: list[tuple[str, object]]) -> None:
-    names = [name for name, _ in pairs]
-    if len(set(names)) < len(names):
-        name = next(name for place, name in enumerate(names) if name in names[:place])
-        raise Problem(_BAD_REQUEST, "invalid", f"{shown(name)} is given twice", field=name)
+    if len(dict(pairs)) == len(pairs):
+        return
+    seen: set[str] = set()
+    for name, _ in pairs:
+        if name in seen:
+            raise Problem(_BAD_REQUEST, "invalid", f"{shown(name)} is given twice", field=name)
+        seen.add(name)
 
 
-_every_key_once = json.JSONDecoder(object_pairs_hook=_refuse_repeated).decode
+# Only the keys matter, so numbers are not converted.
+_every_key_once = json.JSONDecoder(object_pairs_hook=_refuse_repeated, parse_int=len).decode
 
 
 def refuse_before_body(request: Request[Any, Any, Any]) -> None:

@@ -144,7 +144,7 @@ class _KindRoutes:
     async def apply_policy(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Create or replace one."""
         namespace = self._namespace(read_query(scope, self._place()))
-        policy = _policies.read(scope, body)
+        policy = await _policies.read_large(scope, body)
         item = item_of(self._kind, policy, namespace, scope["path_params"]["name"])
         applied = await self._policies.apply(self._user_of(scope), self._kind.resource, item)
         return json_answer(_CREATED if applied.is_new else _OK, policy_of(self._kind, applied.item))

@@ -8,6 +8,7 @@ import msgspec
 from google.protobuf import json_format
 
 from decube.kit.errors import Invalid
+from decube.kit.offload import offload
 from decube.model.names import shown
 
 if TYPE_CHECKING:
@@ -22,6 +23,14 @@ S = TypeVar("S", bound=msgspec.Struct)
 def message_of(body: msgspec.Struct, kind: type[M]) -> M:
     """Return a body as a message."""
     return json_format.ParseDict(msgspec.to_builtins(body), kind())
+
+
+_BYTES_PER_UNIT = 100
+
+
+async def read_message(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+    """Return `body_of` a message, which is computed in a thread if the message is large."""
+    return await offload(message.ByteSize() // _BYTES_PER_UNIT, body_of, message, shape, paths)
 
 
 def body_of(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:

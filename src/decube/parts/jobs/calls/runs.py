@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
-from decube.parts.jobs.calls.messages import body_of, message_of
+from decube.parts.jobs.calls.messages import message_of, read_message
 from decube.parts.jobs.dispatch.api.shapes import view_of as executor_view_of
 from decube.parts.jobs.runs.api.rest import WAIT_S_MAX
 from decube.parts.jobs.runs.api.shapes import RunCreation, view_of
@@ -33,7 +33,7 @@ class RunCalls:
     async def create_run(self, request: pb.CreateRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a run."""
         user = self._user_of(caller)
-        creation = body_of(request, RunCreation)
+        creation = await read_message(request, RunCreation)
         return self._response(await self._runs.queue(user, creation.request()))
 
     async def get_run(self, request: pb.GetRunRequest, caller: Caller) -> pb.RunResponse:

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid
-from decube.parts.jobs.calls.messages import body_of, message_of
+from decube.parts.jobs.calls.messages import message_of, read_message
 from decube.parts.jobs.schedules.api.rest import NEXT_TIMES
 from decube.parts.jobs.schedules.api.shapes import view_of
 from decube.parts.jobs.schedules.service import ScheduleChange
@@ -30,7 +30,7 @@ class ScheduleCalls:
     ) -> pb.ScheduleResponse:
         """Create a schedule."""
         user = self._user_of(caller)
-        change = body_of(request.schedule, ScheduleChange)
+        change = await read_message(request.schedule, ScheduleChange)
         return self._response(await self._schedules.create(request.schedule.name, change, user))
 
     async def get_schedule(
@@ -61,7 +61,7 @@ class ScheduleCalls:
     ) -> pb.ScheduleResponse:
         """Change fields of a schedule."""
         user = self._user_of(caller)
-        change = body_of(request.schedule, ScheduleChange, request.update_mask.paths)
+        change = await read_message(request.schedule, ScheduleChange, request.update_mask.paths)
         return self._response(await self._schedules.update(request.schedule.name, change, user))
 
     async def delete_schedule(

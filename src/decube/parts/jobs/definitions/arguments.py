@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Invalid
 from decube.model.names import shown
-from decube.parts.jobs.definitions.patterns import matches
+from decube.parts.jobs.definitions.patterns import match_weight, matches
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -27,6 +27,7 @@ _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,100}")
 _NUMBER: Final = re.compile(
     r"[+-]?([0-9]{1,100}(\.[0-9]{0,100})?|\.[0-9]{1,100})([eE][+-]?[0-9]{1,3})?"
 )
+_NOT_IN_VARIABLES: Final = re.compile("[\0\ud800-\udfff]")
 _KINDS: Final = {"boolean": "true or false", "integer": "an integer", "number": "a number"}
 _NAMES_SHOWN_MAX: Final = 10
 
@@ -65,10 +66,19 @@ def read_arguments(job: Job, given: Mapping[str, str]) -> Arguments:
     return arguments
 
 
+def arguments_weight(job: Job, given: Mapping[str, str]) -> int:
+    """Return the weight of `read_arguments`, for `kit.offload`."""
+    return sum(
+        match_weight(parameter.pattern, len(given.get(parameter.name, parameter.default or "")))
+        for parameter in job.spec.env_vars.args
+        if parameter.pattern
+    )
+
+
 def value_fault(parameter: Parameter, value: str) -> str:
     """Return why a parameter cannot have this value, as the end of a sentence; "" if it can."""
     text = "the value" if parameter.secret else shown(value)
-    if "\0" in value or any("\ud800" <= char <= "\udfff" for char in value):
+    if _NOT_IN_VARIABLES.search(value):
         return "has a character that no environment variable can have"
     if (size := len(value.encode())) > VALUE_BYTES_MAX:
         return f"has {size} bytes, at most {VALUE_BYTES_MAX} are allowed"

@@ -6,16 +6,16 @@ support look-around and references to groups.
 
 from __future__ import annotations
 
-import functools
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 
 from decube.kit.errors import Invalid
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from decube.kit.offload import LARGE
 
 PATTERN_LENGTH_MAX: Final = 1000
 _MEMORY_BYTES_MAX: Final = 1 << 20
+_INSTRUCTIONS_PER_UNIT: Final = 3000
+_CACHED_MAX: Final = 256
+_cache: Final[dict[str, Any]] = {}
 
 
 def check_pattern(pattern: str, field: str) -> None:
@@ -23,7 +23,7 @@ def check_pattern(pattern: str, field: str) -> None:
     if len(pattern) > PATTERN_LENGTH_MAX:
         raise Invalid(f"{field} is longer than {PATTERN_LENGTH_MAX} characters", field=field)
     try:
-        _matcher(pattern)
+        _compiled(pattern)
     except ValueError as error:
         raise Invalid(
             f"{field} is not a regular expression of RE2: {error}", field=field
@@ -32,12 +32,21 @@ def check_pattern(pattern: str, field: str) -> None:
 
 def matches(pattern: str, value: str) -> bool:
     """Return whether a valid pattern matches the whole value."""
-    return _matcher(pattern)(value) is not None
+    return _compiled(pattern).fullmatch(value) is not None
 
 
-@functools.lru_cache(maxsize=256)
-def _matcher(pattern: str) -> Callable[[str], object]:
+def match_weight(pattern: str, characters: int) -> int:
+    """Return the weight of matching some text, for `kit.offload`. Compiling is never light."""
+    compiled = _cache.get(pattern)
+    if compiled is None:
+        return LARGE
+    return int(compiled.programsize) * characters // _INSTRUCTIONS_PER_UNIT
+
+
+def _compiled(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
     """Compile a pattern. Raises `ValueError` with the reason."""
+    if (compiled := _cache.get(pattern)) is not None:
+        return compiled
     import re2  # noqa: PLC0415 - only jobs with patterns need it
 
     options = re2.Options()
@@ -49,5 +58,7 @@ def _matcher(pattern: str) -> Callable[[str], object]:
         reason = error.args[0]
         text = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
         raise ValueError(text) from error
-    match: Callable[[str], object] = compiled.fullmatch
-    return match
+    if len(_cache) >= _CACHED_MAX:
+        _cache.clear()
+    _cache[pattern] = compiled
+    return compiled

@@ -5,13 +5,15 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Invalid
 from decube.model.labels import check_labels
 from decube.model.names import shown
 from decube.parts.jobs.definitions.arguments import value_fault
 from decube.parts.jobs.definitions.names import check_job_name, check_variable
-from decube.parts.jobs.definitions.patterns import check_pattern
+from decube.parts.jobs.definitions.patterns import check_pattern, match_weight
 from decube.parts.jobs.notifications.rules import check_receivers
 from decube.parts.jobs.types import PRIORITY_MAX
 
@@ -43,6 +45,12 @@ def may_run(job: Job, user: User) -> bool:
 
 def check_job(job: Job) -> None:
     """Raise `Invalid` with the field of the flat form if a job breaks a rule."""
+    check_definition(job)
+    check_parameters(job.spec)
+
+
+def check_definition(job: Job) -> None:
+    """Check everything but the patterns, choices and defaults of parameters. Raises `Invalid`."""
     check_job_name(job.metadata.name)
     check_labels(job.metadata.labels)
     spec = job.spec
@@ -52,6 +60,23 @@ def check_job(job: Job) -> None:
     _check_limits(job)
     _check_variables(spec)
     check_receivers(spec.notify, [secret.name for secret in spec.env_vars.secrets])
+
+
+def check_parameters(spec: JobSpec) -> None:
+    """Check the patterns, choices and defaults, which can take seconds. Raises `Invalid`."""
+    for parameter in spec.env_vars.args:
+        _check_parameter(parameter)
+
+
+def parameters_weight(spec: JobSpec) -> int:
+    """Return the weight of `check_parameters`, for `kit.offload`."""
+    weight = 0
+    for parameter in spec.env_vars.args:
+        weight += len(parameter.choices)
+        if parameter.pattern:
+            characters = sum(map(len, parameter.choices)) + len(parameter.default or "")
+            weight += match_weight(parameter.pattern, characters)
+    return weight
 
 
 def _check_texts(spec: JobSpec) -> None:
@@ -144,7 +169,6 @@ def _check_variables(spec: JobSpec) -> None:
         check_variable(secret.name, "env_vars.secrets")
     for parameter in parameters:
         check_variable(parameter.name, "env_vars.args")
-        _check_parameter(parameter)
     names = [*(secret.name for secret in secrets), *(parameter.name for parameter in parameters)]
     _refuse_repeated(names)
 
@@ -153,8 +177,9 @@ def _check_parameter(parameter: Parameter) -> None:
     field = f"env_vars.args.{parameter.name}"
     if parameter.pattern:
         check_pattern(parameter.pattern, f"{field}.pattern")
+    unrestricted = msgspec.structs.replace(parameter, choices=())
     for choice in parameter.choices:
-        if reason := value_fault(parameter, choice):
+        if reason := value_fault(unrestricted, choice):
             raise Invalid(f"{field}.choices: {choice} {reason}", field=f"{field}.choices")
     if parameter.default is None:
         return

@@ -10,6 +10,7 @@ import msgspec
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound
 from decube.kit.ids import RandomIds
+from decube.kit.offload import offload
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
 from decube.model.resource_versions import parse_resource_version
@@ -19,7 +20,7 @@ from decube.objects.kind import Kind
 from decube.objects.listing import ListQuery, Page
 from decube.objects.objects import Objects
 from decube.parts.jobs.definitions.names import check_job_name
-from decube.parts.jobs.definitions.rules import check_job
+from decube.parts.jobs.definitions.rules import check_definition, check_job, parameters_weight
 from decube.parts.jobs.secrets.types import JOB_SECRETS
 from decube.parts.jobs.types import Job, JobSpec
 from decube.store.types import Delete, KeyRange
@@ -31,7 +32,9 @@ if TYPE_CHECKING:
     from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
 
-JOBS: Final = Kind("jobs", "job", Job, check_job, is_namespaced=False, check_name=check_job_name)
+JOBS: Final = Kind(
+    "jobs", "job", Job, check_definition, is_namespaced=False, check_name=check_job_name
+)
 _NO_NAMESPACE: Final = Namespace("")
 _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
@@ -48,12 +51,11 @@ class Jobs:
 
     async def create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
         """Publish a job. Raises `Invalid` and `AlreadyExists`."""
+        job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
+        await _check(job)
         # A job never gets the secrets of a deleted one with the same name.
         leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
-        return await self._objects.create(
-            Job(ObjectMeta(name=Name(name), labels=labels), spec),
-            companions=Companions(writes=(leftovers,)),
-        )
+        return await self._objects.create(job, companions=Companions(writes=(leftovers,)))
 
     async def get(self, name: str) -> Job:
         """Read a job. Raises `NotFound`, `Invalid` and `Corrupt`."""
@@ -80,6 +82,7 @@ class Jobs:
             return msgspec.structs.replace(job, metadata=metadata, spec=spec)
 
         expected = parse_resource_version(resource_version) if resource_version else None
+        await _check(Job(ObjectMeta(name=Name(name), labels=labels), spec))
         return await self._objects.update(_NO_NAMESPACE, name, changed, expected=expected)
 
     async def delete(self, name: str, *, resource_version: str = "") -> bool:
@@ -102,3 +105,8 @@ class Jobs:
         except (NotFound, Corrupt, Invalid):
             return None
         return found.metadata.resource_version
+
+
+async def _check(job: Job) -> None:
+    """Check a whole job, in a thread if that is slow. Raises `Invalid`."""
+    await offload(len(job.metadata.labels) + parameters_weight(job.spec), check_job, job)

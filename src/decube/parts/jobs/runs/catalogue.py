@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Denied
-from decube.parts.jobs.definitions.arguments import Arguments, read_arguments
+from decube.kit.offload import offload
+from decube.parts.jobs.definitions.arguments import Arguments, arguments_weight, read_arguments
 from decube.parts.jobs.definitions.rules import may_run
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ class Catalogue:
         self.seal = secrets.seal
         self.open = secrets.open
 
-    def check(self, job: Job, user: User, given: Mapping[str, str]) -> Arguments:
+    async def check(self, job: Job, user: User, given: Mapping[str, str]) -> Arguments:
         """Check a request of a user. Raises `Denied` and `Invalid`."""
         if not may_run(job, user):
             groups = ", ".join(job.spec.authorized_groups)
@@ -35,7 +36,7 @@ class Catalogue:
                 hint="an administrator can create a token with a group: `decube access tokens "
                 f"create {user.name} --group {job.spec.authorized_groups[0]}`",
             )
-        return read_arguments(job, given)
+        return await offload(arguments_weight(job, given), read_arguments, job, given)
 
     async def secret(self, job: str, name: str) -> str:
         """Return one secret of a job, "" without one. Raises `KeyMissing`."""

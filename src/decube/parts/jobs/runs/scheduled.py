@@ -39,7 +39,7 @@ class RunsForSchedules:
         """Check whether a user may run a job with these arguments and those that were kept."""
         found = await self._catalogue.get(job)
         given = {**kept.plain, **self._catalogue.open(kept.secret), **arguments}
-        secret = self._catalogue.check(found, user, given).secret
+        secret = (await self._catalogue.check(found, user, given)).secret
         # Without defaults: each run gets those that the job has then.
         plain = {name: value for name, value in given.items() if name not in secret}
         hidden = {name: value for name, value in given.items() if name in secret}

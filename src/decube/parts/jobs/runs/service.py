@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Conflict, Invalid, require
+from decube.kit.portions import in_portions
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
 KEY_LENGTH_MAX: Final = 256
 REQUESTS_MAX: Final = 1000
 """Runs in one request."""
+_DRAFTS_AT_ONCE: Final = 20
 
 
 class Runs:
@@ -89,7 +91,9 @@ class Runs:
         if len(set(keys)) < len(keys):
             raise Invalid("two runs have the same idempotency_key", field="idempotency_key")
         jobs: dict[str, Job] = {}
-        drafts = [await self._draft(user, request, jobs) for request in requests]
+        drafts: list[Run] = []
+        async for portion in in_portions(requests, _DRAFTS_AT_ONCE):
+            drafts += [await self._draft(user, request, jobs) for request in portion]
         await self._check_keys([run for run in drafts if run.spec.idempotency_key])
         return await self._store_runs(drafts)
 
@@ -124,7 +128,7 @@ class Runs:
         jobs = {} if jobs is None else jobs
         job = jobs.get(request.job) or await self._catalogue.get(request.job)
         jobs[request.job] = job
-        arguments = self._catalogue.check(job, user, request.arguments)
+        arguments = await self._catalogue.check(job, user, request.arguments)
         priority = job.spec.priority if request.priority is None else request.priority
         if not 0 <= priority <= PRIORITY_MAX:
             raise Invalid(

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec import UNSET
 
 from decube.kit.errors import Invalid
+from decube.kit.offload import offload
 from decube.model.labels import check_labels
 from decube.model.names import shown
 from decube.model.selector import EVERYTHING, Selector
@@ -17,6 +18,7 @@ from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED, describe
 
 if TYPE_CHECKING:
+    from decube.model.metadata import ObjectMeta
     from decube.parts.pods.service import Pods
     from decube.parts.pods.types import Pod
 
@@ -33,10 +35,12 @@ class PodCalls:
     async def create_pod(self, request: pb.CreatePodRequest) -> pb.CreatePodResponse:
         """Create a pod."""
         try:
-            pod = await self._pods.create(_draft_of(request.pod))
+            pod = await self._pods.create(
+                await offload(_weight(request.pod), _draft_of, request.pod)
+            )
         except EXPECTED as error:
             return pb.CreatePodResponse(**describe(error))
-        return pb.CreatePodResponse(pod=message_of(pod), success=True)
+        return pb.CreatePodResponse(pod=await _message_of_large(pod), success=True)
 
     async def get_pod(self, request: pb.GetPodRequest) -> pb.GetPodResponse:
         """Read a pod."""
@@ -44,7 +48,7 @@ class PodCalls:
             pod = await self._pods.get(request.namespace, request.name, local=request.local)
         except EXPECTED as error:
             return pb.GetPodResponse(error=error.message, error_code=error.code)
-        return pb.GetPodResponse(pod=message_of(pod), found=True)
+        return pb.GetPodResponse(pod=await _message_of_large(pod), found=True)
 
     async def list_pods(self, request: pb.ListPodsRequest) -> pb.ListPodsResponse:
         """Read a page of pods. Its response has no error field, so that errors end the call."""
@@ -71,12 +75,12 @@ class PodCalls:
             pod = await self._pods.update(
                 wanted.namespace,
                 wanted.name,
-                _change_of(request),
+                await offload(_weight(wanted), _change_of, request),
                 resource_version=wanted.resource_version,
             )
         except EXPECTED as error:
             return pb.UpdatePodResponse(**describe(error))
-        return pb.UpdatePodResponse(pod=message_of(pod), success=True)
+        return pb.UpdatePodResponse(pod=await _message_of_large(pod), success=True)
 
     async def delete_pod(self, request: pb.DeletePodRequest) -> pb.DeletePodResponse:
         """Delete a pod. Its absence is not an error."""
@@ -105,6 +109,14 @@ def message_of(pod: Pod) -> pb.Pod:
         uid=meta.uid,
         generation=meta.generation,
     )
+
+
+async def _message_of_large(pod: Pod) -> pb.Pod:
+    return await offload(_weight(pod.metadata), message_of, pod)
+
+
+def _weight(metadata: pb.Pod | ObjectMeta) -> int:
+    return len(metadata.labels) + len(metadata.annotations)
 
 
 def _draft_of(pod: pb.Pod) -> PodDraft:

@@ -125,7 +125,7 @@ class PodRoutes:
     async def create_pod(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Create a pod."""
         read_query(scope, ())
-        creation = _creations.read(scope, body)
+        creation = await _creations.read_large(scope, body)
         set_object(scope, creation.name)
         if not creation.name:
             raise Invalid("name is required", field="name")
@@ -150,7 +150,7 @@ class PodRoutes:
         parameters = read_query(scope, CHANGE_PARAMETERS)
         namespace = parameters.get("namespace") or NAMESPACE_DEFAULT
         name = scope["path_params"]["name"]
-        update = _updates.read(scope, body)
+        update = await _updates.read_large(scope, body)
         _check_same("name", update.name, name)
         _check_same(
             "namespace",

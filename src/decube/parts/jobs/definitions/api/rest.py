@@ -103,7 +103,7 @@ class JobRoutes:
         """Publish a job."""
         self._access.user_of(scope)
         read_query(scope, ())
-        job = _bodies.read(scope, body)
+        job = await _bodies.read_large(scope, body)
         set_object(scope, job.name)
         if not job.name:
             raise Invalid("name is required", field="name")
@@ -118,7 +118,7 @@ class JobRoutes:
         """Replace the definition of a job."""
         self._access.user_of(scope)
         parameters = read_query(scope, ("resource_version",))
-        name, job = scope["path_params"]["name"], _bodies.read(scope, body)
+        name, job = scope["path_params"]["name"], await _bodies.read_large(scope, body)
         if job.name not in ("", name):
             raise Invalid(
                 f"name {shown(job.name)} differs from {shown(name)} in the URL: it cannot change",

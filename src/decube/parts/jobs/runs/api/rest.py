@@ -108,7 +108,7 @@ class RunRoutes:
         """Queue many runs."""
         user = self._user_of(scope)
         read_query(scope, ())
-        requests = [one.request() for one in _batches.read(scope, body).runs]
+        requests = [run.request() for run in (await _batches.read_large(scope, body)).runs]
         runs = await self._runs.queue_all(user, requests)
         return json_answer(_CREATED, RunsQueued([run.metadata.name for run in runs]))
 

@@ -95,7 +95,7 @@ class ScheduleRoutes:
         """Create a schedule."""
         user = self._user_of(scope)
         read_query(scope, ())
-        creation = _creations.read(scope, body)
+        creation = await _creations.read_large(scope, body)
         set_object(scope, creation.name)
         return self._answer(await self._schedules.create(creation.name, creation, user), _CREATED)
 
@@ -109,7 +109,7 @@ class ScheduleRoutes:
         """Change fields of a schedule."""
         user = self._user_of(scope)
         read_query(scope, ())
-        change = _changes.read(scope, body)
+        change = await _changes.read_large(scope, body)
         return self._answer(await self._schedules.update(_name(scope), change, user))
 
     async def delete_schedule(self, scope: Scope) -> ASGIApp:
