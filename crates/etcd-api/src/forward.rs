@@ -22,6 +22,7 @@ pub(crate) use self::body::WithoutTrailers;
 pub(crate) use self::link::{Body, Connection, Link, no_leader_response};
 use crate::access::Caller;
 use crate::grpc::{Method, ReplyBody};
+use crate::options::ServeOptions;
 use crate::store::Store;
 
 /// Interval between attempts to find the primary.
@@ -95,22 +96,19 @@ pub(crate) enum Target {
 /// Forwards the calls of one worker.
 pub(crate) struct Forwarder {
     engine: Engine,
-    find: Option<FindPrimary>,
-    find_timeout: Duration,
+    options: Arc<ServeOptions>,
     link: Link,
 }
 
 impl Forwarder {
     pub(crate) fn new(store: &Store) -> Self {
-        let options = &store.options;
-        let (find, find_timeout) = (options.primary.clone(), options.primary_timeout);
-        let engine = store.engine.clone();
-        Self { engine, find, find_timeout, link: Link::new(options) }
+        let options = Arc::clone(&store.options);
+        Self { engine: store.engine.clone(), link: Link::new(&options), options }
     }
 
     /// The primary, if known.
     pub(crate) fn primary(&self) -> Option<Primary> {
-        self.find.as_ref()?.find()
+        self.options.primary.as_ref()?.find()
     }
 
     /// Chooses the member that executes a call; an error is the response for the client.
@@ -130,7 +128,7 @@ impl Forwarder {
         mut request: Request<Body>,
         caller: &Caller,
     ) -> Response<ReplyBody> {
-        caller.mark_forwarded(&self.engine, request.headers_mut());
+        caller.mark_forwarded(&self.engine, &self.options, request.headers_mut());
         self.link.send(connection, request).await
     }
 
@@ -163,6 +161,6 @@ impl Forwarder {
                 primary = connecting => primary,
             }
         };
-        timeout(self.find_timeout, found).await.map_err(|_late| failure)
+        timeout(self.options.primary_timeout, found).await.map_err(|_late| failure)
     }
 }

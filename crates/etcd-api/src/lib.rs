@@ -33,12 +33,13 @@ mod store;
 pub mod wire;
 mod worker;
 
+pub use access::OwnerToken;
 pub use auth::{JwtError, JwtOptions, server_proof};
 pub use decube_front_end as front_end;
 pub use decube_tls as tls;
 pub use forward::{FindPrimary, Primary};
 pub use front::{ClusterOptions, FrontEndError, FrontEndServer};
-pub use options::ServeOptions;
+pub use options::{GuardMode, ServeOptions};
 pub use server::{EtcdServer, ServeError};
 
 /// The etcd version whose behaviour is served; clients choose features by it.

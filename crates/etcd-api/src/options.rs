@@ -7,8 +7,20 @@ use std::time::Duration;
 
 use decube_tls::TlsFiles;
 
+use crate::access::OwnerToken;
 use crate::auth::JwtOptions;
 use crate::forward::FindPrimary;
+
+/// When the port keeps anonymous clients from the data that DeCube's guarded APIs trust.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GuardMode {
+    /// While the store has jobs, or objects of the Kubernetes API.
+    ByData,
+    /// Whatever the store has, because this server runs the orchestrator.
+    Always,
+    /// Never: anonymous clients may do what the owner may.
+    Never,
+}
 
 /// The settings of an [`crate::EtcdServer`].
 #[derive(Clone, Debug)]
@@ -21,6 +33,10 @@ pub struct ServeOptions {
     pub tls_reload_interval: Duration,
     /// Limit from the first byte to the end of the handshake.
     pub tls_handshake_timeout: Duration,
+    /// When the store is guarded.
+    pub guard: GuardMode,
+    /// Identifies the owner of the server; `None`: no client is the owner.
+    pub owner: Option<OwnerToken>,
     /// How long a token of an etcd user is valid: since its last use, or a JSON Web Token since it
     /// was issued.
     pub auth_token_ttl: Duration,
@@ -76,6 +92,8 @@ impl ServeOptions {
             tls: None,
             tls_reload_interval: Duration::from_secs(3),
             tls_handshake_timeout: Duration::from_secs(10),
+            guard: GuardMode::ByData,
+            owner: None,
             auth_token_ttl: Duration::from_secs(300),
             jwt: None,
             bcrypt_cost: 10,

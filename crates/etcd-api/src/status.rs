@@ -159,6 +159,25 @@ pub(crate) fn objects() -> Status {
     )
 }
 
+/// An anonymous request for keys that the orchestrator or jobs trust, or for their lease.
+pub(crate) fn guarded_keys() -> Status {
+    Status::permission_denied(
+        "etcdserver: permission denied: the store has jobs or objects of the Kubernetes API, and \
+         the request reaches protected keys below /decube/ or their lease: leave them out, run \
+         `decube kv` as the owner of the server, or use an administrator's certificate \
+         (O=system:masters)",
+    )
+}
+
+/// An anonymous call that administers a guarded store.
+pub(crate) fn guarded_store() -> Status {
+    Status::permission_denied(
+        "etcdserver: permission denied: the store has jobs or objects of the Kubernetes API, so \
+         this call needs the owner of the server or an administrator's certificate \
+         (O=system:masters); see docs/etcd-differences.md",
+    )
+}
+
 /// A write above the request limit.
 pub(crate) fn request_too_large() -> Status {
     Status::invalid_argument("etcdserver: request is too large")

@@ -35,8 +35,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use decube_engine::{
-    Command, LeaseId, LeaseStatus, Outcome, RangeRequest, RangeResult, Revision, TxnRequest,
-    TxnResult, check_range,
+    Command, Compare, LeaseId, LeaseStatus, Operation, OperationResult, Outcome, RangeRequest,
+    RangeResult, Revision, TxnRequest, TxnResult, check_range,
 };
 use decube_key_value::KeyValue;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -312,6 +312,39 @@ impl FrontEnd {
     /// Executes a command, if this server writes.
     pub async fn execute(&self, command: Command) -> Result<Outcome, Error> {
         check::command(&command, self.options.txn_operations_max)?;
+        self.submit_command(command).await
+    }
+
+    /// Executes a write of keys if all `premises` hold at that moment; `None`: one does not. They
+    /// do not count toward the limit of operations.
+    pub async fn execute_if(
+        &self,
+        premises: Vec<Compare>,
+        command: Command,
+    ) -> Result<Option<Outcome>, Error> {
+        check::command(&command, self.options.txn_operations_max)?;
+        let operation = match command {
+            Command::Put(put) if !premises.is_empty() => Operation::Put(put),
+            Command::DeleteRange(delete) if !premises.is_empty() => Operation::DeleteRange(delete),
+            Command::Txn(txn) if !premises.is_empty() => Operation::Txn(txn),
+            command => return self.submit_command(command).await.map(Some),
+        };
+        let txn =
+            TxnRequest { compares: premises, success: vec![operation], ..TxnRequest::default() };
+        let Outcome::Txn(TxnResult { revision, mut results, .. }) =
+            self.submit_command(Command::Txn(txn)).await?
+        else {
+            return Err(Error::NotLeader);
+        };
+        Ok(match results.pop() {
+            Some(OperationResult::Put(put)) => Some(Outcome::Put(put)),
+            Some(OperationResult::DeleteRange(delete)) => Some(Outcome::DeleteRange(delete)),
+            Some(OperationResult::Txn(txn)) => Some(Outcome::Txn(TxnResult { revision, ..txn })),
+            _ => None,
+        })
+    }
+
+    async fn submit_command(&self, command: Command) -> Result<Outcome, Error> {
         match self.submit(Request::Command(command)).await? {
             Reply::Outcome(outcome) => Ok(outcome),
             Reply::Lease(_) | Reply::Leases(_) => Err(Error::NotLeader),

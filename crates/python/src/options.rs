@@ -8,7 +8,7 @@ use std::time::Duration;
 use decube_engine::vfs::Disk;
 use decube_engine::{LogLocation, Options, Storage};
 use decube_etcd_api::tls::{TlsFiles, UnknownClientAuth};
-use decube_etcd_api::{JwtOptions, ServeOptions};
+use decube_etcd_api::{GuardMode, JwtOptions, OwnerToken, ServeOptions};
 use pyo3::prelude::*;
 
 use crate::errors;
@@ -84,6 +84,17 @@ pub(crate) struct ListenerOptions {
     jwt: Option<JwtFiles>,
     bcrypt_cost: u32,
     tls: Option<TlsOptions>,
+    #[pyo3(default)]
+    is_guarded: Option<bool>,
+    #[pyo3(default)]
+    owner: Option<OwnerFile>,
+}
+
+/// The attributes of `decube.store.embedded.OwnerToken`.
+#[derive(FromPyObject)]
+pub(crate) struct OwnerFile {
+    file: PathBuf,
+    token: String,
 }
 
 /// The attributes of `decube.store.embedded.JwtOptions`.
@@ -126,6 +137,15 @@ impl ListenerOptions {
             private_key_file: files.private_key_file,
         });
         options.bcrypt_cost = self.bcrypt_cost;
+        options.guard = match self.is_guarded {
+            None => GuardMode::ByData,
+            Some(true) => GuardMode::Always,
+            Some(false) => GuardMode::Never,
+        };
+        options.owner = self.owner.map(|OwnerFile { file, token }| OwnerToken {
+            file: file.to_string_lossy().into_owned(),
+            token,
+        });
         if let Some(tls) = self.tls {
             options.tls_reload_interval = seconds("reload_interval_s", tls.reload_interval_s)?;
             options.tls_handshake_timeout =

@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.access.permissions import GROUP, PUBLIC, Permission
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unauthenticated, Unavailable
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY
-from decube.objects.kind import ROOT
+from decube.model.guarded_keys import FINISHED_RUNS_PREFIX, JOB_PREFIXES, NAMESPACES_PREFIX
+from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
@@ -60,13 +60,13 @@ _GRANTABLE: Final = frozenset(
     {Permission("list", "nodes", ""), Permission("update", "nodes/status", "")}
 )
 """Mube's agents send no token, so a role of anonymous clients can allow their routes."""
-NAMESPACE_KEYS: Final = KeyRange.prefix(f"{ROOT}kubernetes/core/namespaces/".encode())
+NAMESPACE_KEYS: Final = KeyRange.prefix(NAMESPACES_PREFIX)
 """A store has these keys from the first start of the orchestrator."""
-_JOB_ROWS: Final = ("jobs", "job-secrets", "schedules", "runs", "finished-runs", "executors")
 _TRUSTED_KEYS: Final = (
     KeyRange(KUBERNETES_SECRET_KEY),
+    KeyRange(JOBS_SECRET_KEY),
     NAMESPACE_KEYS,
-    *(KeyRange.prefix(f"{ROOT}{rows}/".encode()) for rows in _JOB_ROWS),
+    *map(KeyRange.prefix, (*JOB_PREFIXES, FINISHED_RUNS_PREFIX)),
 )
 _READ_S_MAX: Final = 2.0
 _ROLES_S_MAX: Final = 5.0

@@ -25,7 +25,7 @@ from decube.access.state import KEPT_FILE, KEY, AccessState, new_secrets
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Closed, Corrupt, DecubeError, Unavailable, system_reason
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SERVER_SECRETS
+from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.objects.kind import ROOT
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
@@ -151,7 +151,9 @@ async def _write_back(kept: _Rows, store: Store, write: Write) -> None:
     state = msgspec.json.decode(kept[KEY], type=AccessState) if KEY in kept else AccessState()
     has_objects = KUBERNETES_SECRET_KEY in kept or await has_key(store, KUBERNETES_SECRET_KEY)
     first = Put(KEY, kept[KEY]) if KEY in kept else Delete(KeyRange(KEY))
-    await write(Txn(success=(first, *new_secrets(state, has_objects=has_objects))))
+    has_jobs = await has_key(store, JOBS_SECRET_KEY)
+    secrets = new_secrets(state, has_objects=has_objects, has_jobs=has_jobs)
+    await write(Txn(success=(first, *secrets)))
     present = await _read_rows(store)
     operations: list[Operation] = [
         Delete(KeyRange(key)) for key in present.keys() - kept.keys() - SERVER_SECRETS

@@ -13,14 +13,16 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.access.state import KEY, new_secrets, read_state
+from decube.access.state import KEY, new_secret, new_secrets, read_state
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, DecubeError
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SECRET_KEY
+from decube.model.guarded_keys import FINISHED_RUNS_PREFIX, JOB_PREFIXES, NAMESPACES_PREFIX
+from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SECRET_KEY
 from decube.store.types import (
     Compare,
     CompareOperator,
     CompareTarget,
+    Delete,
     KeyRange,
     RangeRequest,
     Revision,
@@ -33,15 +35,25 @@ if TYPE_CHECKING:
 
     from decube.store.embedded import EmbeddedStore
     from decube.store.protocol import Store
-    from decube.store.types import TxnResult
+    from decube.store.types import TxnResult, WatchBatch
 
 _RETRIES: Final = BackoffPolicy(max_s=10.0)
+_JOB_EVENTS: Final = KeyRange(b"/decube/executors/", b"/decube/jobs0")
+"""Executors, finished runs, jobs and their secret: the rows that come first and go last."""
 
 
 async def has_key(store: Store, key: bytes) -> bool:
     """Return whether a server's own copy has a key."""
     request = RangeRequest(range=KeyRange(key), serializable=True)
     return bool((await store.range(request)).kvs)
+
+
+async def _has_any(store: Store, *prefixes: bytes) -> bool:
+    for keys in map(KeyRange.prefix, prefixes):
+        request = RangeRequest(range=keys, limit=1, keys_only=True, serializable=True)
+        if (await store.range(request)).kvs:
+            return True
+    return False
 
 
 async def wait_for_secret(own: Store) -> None:
@@ -65,6 +77,7 @@ class ServerSecrets:
         self._store = store
         self._write = write
         self._is_standby = is_standby
+        self._has_jobs = False
 
     @classmethod
     def of(cls, store: EmbeddedStore) -> ServerSecrets:
@@ -75,34 +88,72 @@ class ServerSecrets:
     async def renew(self) -> None:
         """Replace all secrets. Raises what the store raises."""
         await self._choose(renews=True)
+        await self._choose_for_jobs(renews=True)
 
     async def follow_state(self) -> None:
         """Create or delete the secret when another server or a client writes the state.
 
         Runs until cancelled or until the store is closed.
         """
+        await self._follow(KeyRange(KEY), self._choose, lambda _: True)
+
+    async def follow_jobs(self) -> None:
+        """Keep a secret while the store has jobs, with which standbys reach them.
+
+        The port guards the first job without it. Runs like `follow_state`.
+        """
+
+        def may_change(batch: WatchBatch) -> bool:
+            return not self._has_jobs or any(event.deleted for event in batch.events)
+
+        await self._follow(_JOB_EVENTS, self._choose_for_jobs, may_change)
+
+    async def _follow(
+        self,
+        keys: KeyRange,
+        choose: Callable[[], Awaitable[None]],
+        may_change: Callable[[WatchBatch], bool],
+    ) -> None:
         backoff = Backoff(_RETRIES)
         while True:
             try:
                 revision = (await self._store.status()).revision
-                await self._choose()
+                await choose()
                 backoff.reset()
-                request = WatchRequest(range=KeyRange(KEY), start_revision=Revision(revision + 1))
+                request = WatchRequest(range=keys, start_revision=Revision(revision + 1))
                 async with self._store.watch(request) as batches:
-                    async for _ in batches:
-                        await self._choose()
+                    async for batch in batches:
+                        if may_change(batch):
+                            await choose()
             except Closed:
                 return
             except DecubeError:
                 # Also while a snapshot replaces the data. Other parts report a broken store.
                 await backoff.pause()
 
+    async def _choose_for_jobs(self, *, renews: bool = False) -> None:
+        """Make the secret for jobs fit their rows."""
+        self._has_jobs = False
+        if self._is_standby():
+            return
+        has_secret = await has_key(self._store, JOBS_SECRET_KEY)
+        # Finished runs alone begin nothing, or a migration that copies them would lock itself out.
+        finished = (FINISHED_RUNS_PREFIX,) if has_secret or renews else ()
+        has_jobs = await _has_any(self._store, *JOB_PREFIXES, *finished)
+        if has_jobs and (renews or not has_secret):
+            await self._write(Txn(success=(new_secret(JOBS_SECRET_KEY),)))
+        elif has_secret and not has_jobs:
+            await self._write(Txn(success=(Delete(KeyRange(JOBS_SECRET_KEY)),)))
+        self._has_jobs = has_jobs
+
     async def _choose(self, *, renews: bool = False) -> None:
         """Make the secrets fit the state."""
         while not self._is_standby():
             state, revision = await read_state(self._store)
             has_secret = await has_key(self._store, SECRET_KEY)
-            has_objects = renews and await has_key(self._store, KUBERNETES_SECRET_KEY)
+            has_objects = renews and await _has_any(
+                self._store, KUBERNETES_SECRET_KEY, NAMESPACES_PREFIX
+            )
             if has_secret == state.is_on and not (renews and (has_secret or has_objects)):
                 return
             unchanged = Compare(

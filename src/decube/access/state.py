@@ -17,7 +17,13 @@ import msgspec
 
 from decube.kit.errors import Corrupt
 from decube.kit.ids import RandomIds
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SECRET_HEADER, SECRET_KEY
+from decube.model.server_secrets import (
+    JOBS_SECRET_KEY,
+    KUBERNETES_SECRET_KEY,
+    SECRET_HEADER,
+    SECRET_KEY,
+    SECRETS_BY_STRENGTH,
+)
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
@@ -30,8 +36,7 @@ KEPT_FILE: Final = "access.kept"
 """In the data directory: the rows of access control while restored data replaces them."""
 _PROOF: Final = "decube-etcd-proof"
 _READ_SECRETS: Final = tuple(
-    RangeRequest(range=KeyRange(key), serializable=True)
-    for key in (SECRET_KEY, KUBERNETES_SECRET_KEY)
+    RangeRequest(range=KeyRange(key), serializable=True) for key in SECRETS_BY_STRENGTH
 )
 _IDS: Final = RandomIds()
 
@@ -69,16 +74,20 @@ async def write_state(
     return (await store.txn(Txn(success=(put, *secrets)))).revision
 
 
-def new_secrets(state: AccessState, *, has_objects: bool = False) -> tuple[Operation, ...]:
+def new_secrets(
+    state: AccessState, *, has_objects: bool = False, has_jobs: bool = False
+) -> tuple[Operation, ...]:
     """Return what writes the secrets for a state, on the primary.
 
-    `has_objects` also replaces the one for objects of the Kubernetes API.
+    `has_objects` also replaces the one for objects of the Kubernetes API, `has_jobs` that for jobs.
     """
-    secret = _new(SECRET_KEY) if state.is_on else Delete(KeyRange(SECRET_KEY))
-    return (secret, _new(KUBERNETES_SECRET_KEY)) if has_objects else (secret,)
+    secret = new_secret(SECRET_KEY) if state.is_on else Delete(KeyRange(SECRET_KEY))
+    others = {KUBERNETES_SECRET_KEY: has_objects, JOBS_SECRET_KEY: has_jobs}
+    return (secret, *(new_secret(key) for key, is_wanted in others.items() if is_wanted))
 
 
-def _new(key: bytes) -> Put:
+def new_secret(key: bytes) -> Put:
+    """Return what gives the key of a secret a random value."""
     return Put(key, _IDS.token().encode())
 
 

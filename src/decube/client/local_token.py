@@ -27,6 +27,7 @@ from decube.kit.errors import Unimplemented
 from decube.kit.ids import RandomIds
 from decube.kit.text_files import decode
 from decube.kit.unix_sockets import OWNER_SOCKET
+from decube.model.server_secrets import OWNER_TOKEN_FILE
 
 if TYPE_CHECKING:
     from decube.client.rest import RestClient
@@ -50,7 +51,7 @@ def proof_of(token: str, nonce: str, address: tuple[str, int]) -> str:
 
 def read_token(file: Path) -> str:
     """Return the token in a file, "" if it cannot be read or contains something else."""
-    if file.name != FILE_NAME:
+    if file.name not in (FILE_NAME, OWNER_TOKEN_FILE):
         return ""
     try:
         descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)

@@ -158,6 +158,7 @@ async def open_application(
     tasks += [Task("access", access.run), Task("keyring", keys.run)]
     if backend.secrets is not None:
         tasks.append(Task("server-secrets", backend.secrets.follow_state))
+        tasks.append(Task("jobs-secret", backend.secrets.follow_jobs))
     return Application(parts, tuple(tasks), access)
 
 

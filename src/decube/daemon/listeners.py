@@ -10,6 +10,8 @@ and the imports of REST and gRPC would delay the clients of the etcd port, which
 from __future__ import annotations
 
 import asyncio
+import secrets
+from contextlib import suppress
 from typing import TYPE_CHECKING, TypeVar
 
 from decube.config.auth_token import parse_auth_token
@@ -18,9 +20,11 @@ from decube.daemon.addresses import free_address, opening
 from decube.daemon.certificates import core_tls, unusable
 from decube.daemon.facts import url
 from decube.kit.addresses import parse_address
+from decube.kit.durable_files import replace_file
 from decube.kit.errors import Invalid, require
 from decube.kit.unix_sockets import OWNER_SOCKET
 from decube.kit.version import product_version
+from decube.model.server_secrets import OWNER_TOKEN_FILE
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -64,6 +68,8 @@ class Listeners:
         self._certificates = certificates
         self._wanted = wanted_addresses(settings)
         self._drains: dict[ListenerName, Drain] = {}
+        self._owner_file = data_directory.absolute() / OWNER_TOKEN_FILE
+        self._owner_token = secrets.token_urlsafe(32)
 
     async def open_peers(self, store: EmbeddedStore) -> Membership:
         """Set the replication role and open the peers' listener. Raises `StartFailure`."""
@@ -93,6 +99,9 @@ class Listeners:
         secured = options.tls is None or listener.tls_status() is not None
         require(secured, "a listener with TLS settings uses TLS")
         self._facts.etcd_address = self._facts.advertise("etcd", parse_address(listener.address))
+        # A server on a full disk must start. Its owner is anonymous on this port then.
+        with suppress(OSError):
+            replace_file(self._owner_file, f"{self._owner_token}\n".encode())
         return listener
 
     def drain_etcd(self, listener: EtcdListener) -> None:
@@ -103,6 +112,7 @@ class Listeners:
         from decube.store.embedded import (  # noqa: PLC0415 - see above
             EtcdListenerOptions,
             JwtOptions,
+            OwnerToken,
         )
 
         etcd = self._settings.etcd
@@ -127,7 +137,15 @@ class Listeners:
             ),
             bcrypt_cost=etcd.bcrypt_cost,
             tls=core_tls(self._settings, "etcd"),
+            is_guarded=self._is_guarded(),
+            owner=OwnerToken(file=self._owner_file, token=self._owner_token),
         )
+
+    def _is_guarded(self) -> bool | None:
+        """Return whether the etcd port is guarded; None if the data decides."""
+        if self._settings.access.insecure_open_routes:
+            return False
+        return True if self._settings.orchestrator.enabled else None
 
     async def open_rest(
         self,

@@ -17,6 +17,7 @@ from decube.kit.errors import Compacted, Conflict, Denied, Invalid, TooLarge, Un
 from decube.migration.concurrent import for_each
 from decube.migration.rapid_puts import RapidPuts
 from decube.migration.record import FILLER_KEY, RECORD_KEY, Record
+from decube.model.guarded_keys import JOB_PREFIXES
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
 from decube.store.types import KeyRange, LeaseId, Put, RangeRequest, Revision
@@ -31,11 +32,6 @@ if TYPE_CHECKING:
 BATCH_KEYS_MAX: Final = 127
 BATCH_BYTES_MAX: Final = 1024 * 1024
 AT_ONCE: Final = 16
-
-# A DeCube without access control accepts these only over its own API.
-_JOBS: Final = tuple(
-    b"/decube/%s/" % kind for kind in (b"executors", b"job-secrets", b"jobs", b"runs", b"schedules")
-)
 
 
 class Target:
@@ -121,7 +117,7 @@ class Target:
                 raise
             self._keys_max = max(1, min(self._keys_max, len(batch)) // 2)
         except Denied:
-            kept = [change for change in batch if not change[0].startswith(_JOBS)]
+            kept = [change for change in batch if not change[0].startswith(JOB_PREFIXES)]
             if len(kept) == len(batch):
                 raise
             self.left_out += len(batch) - len(kept)

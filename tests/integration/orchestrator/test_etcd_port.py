@@ -44,7 +44,7 @@ def test_objects_need_an_administrator(kv: Cli, command: tuple[str, ...]) -> Non
     assert "objects of the Kubernetes API" in refused.stderr
 
 
-def test_other_keys_and_reads_of_pods_stay_open(kv: Cli) -> None:
+def test_the_owner_uses_other_keys_and_reads_pods(kv: Cli) -> None:
     for command in (("put", "a", "b"), ("get", "a"), ("get", "/decube/pods/", "--prefix")):
         done = kv("kv", *command)
         assert done.returncode == 0, done.stderr
@@ -69,6 +69,16 @@ async def test_transactions_and_watches_are_no_way_around(store: Store) -> None:
     with pytest.raises(Denied, match="objects of the Kubernetes API"):
         async with store.watch(WatchRequest(range=secrets)) as batches:
             await anext(batches)
+
+
+@pytest.mark.parametrize("prefix", [b"/decube/access/", b"/decube/pods/", b"/decube/leader"])
+async def test_anonymous_clients_do_not_reach_what_the_api_trusts(
+    store: Store, prefix: bytes
+) -> None:
+    """They read signing keys and the variables of pods, and restored revoked tokens."""
+    for operation in (RangeRequest(range=KeyRange.prefix(prefix)), Put(prefix + b"control", b"?")):
+        with pytest.raises(Denied, match="objects of the Kubernetes API"):
+            await store.txn(Txn(success=(operation,)))
 
 
 async def test_leases_without_objects_work_as_before(store: Store) -> None:

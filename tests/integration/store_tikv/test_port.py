@@ -50,7 +50,8 @@ async def test_objects_of_the_kubernetes_api_are_protected_without_access_contro
     async with on_tikv() as port, remote(port.address) as stranger:
         own = RemoteStore(RemoteOptions(endpoints=(port.address,), identify=port.identify))
         await own.txn(Txn(success=(Put(KUBERNETES_SECRET_KEY, b"any"), Put(POD, b"1"))))
-        assert (await stranger.range(RangeRequest(range=KeyRange(POD)))).kvs
+        with pytest.raises(Denied):
+            await stranger.range(RangeRequest(range=KeyRange(POD)))
         for refused in (Put(POD, b"2"), Put(b"/decube/kubernetes/a", b"2")):
             with pytest.raises(Denied):
                 await stranger.txn(Txn(success=(refused,)))

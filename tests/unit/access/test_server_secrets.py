@@ -33,9 +33,9 @@ async def test_values_that_clients_can_know_are_replaced() -> None:
         await store.txn(Txn(success=planted))
         await ServerSecrets.of(store).renew()
         found = await values(store)
-        assert found.keys() == {KUBERNETES_SECRET_KEY}, "access control is off"
+        assert found.keys() == {KUBERNETES_SECRET_KEY}, "no access control, and no jobs"
         await write_state(store, AccessState(is_on=True))
-        await store.txn(Txn(success=planted))
+        await store.txn(Txn(success=(*planted, Put(b"/decube/runs/1", b"{}"))))
         await ServerSecrets.of(store).renew()
         found |= await values(store)
         assert found.keys() == SERVER_SECRETS

@@ -228,10 +228,15 @@ impl Engine {
         self.running.core.lease_status(id, with_keys)
     }
 
-    /// Whether a key of the lease begins with `prefix`.
+    /// The first key of the lease that begins with `prefix` and is `wanted`.
     #[must_use]
-    pub fn lease_has_key_below(&self, id: LeaseId, prefix: &[u8]) -> bool {
-        self.running.core.lease_has_key_below(id, prefix)
+    pub fn find_lease_key(
+        &self,
+        id: LeaseId,
+        prefix: &[u8],
+        wanted: impl Fn(&[u8]) -> bool,
+    ) -> Option<Vec<u8>> {
+        self.running.core.find_lease_key(id, prefix, wanted)
     }
 
     /// All live leases, by id.

@@ -132,19 +132,21 @@ impl LeaseTable {
         lease.keys.iter().map(AsRef::as_ref).filter(attached).map(<[u8]>::to_vec).collect()
     }
 
-    /// Whether a lease has a key with this prefix at `revision`.
-    pub(crate) fn has_key_below(
-        &self,
+    /// The keys with this prefix that a lease has at `revision`.
+    pub(crate) fn keys_below<'a>(
+        &'a self,
         id: LeaseId,
-        prefix: &[u8],
-        index: &Index,
+        prefix: &'a [u8],
+        index: &'a Index,
         revision: Revision,
-    ) -> bool {
-        let Some(lease) = self.leases.get(&id) else { return false };
-        let from_prefix = lease.keys.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
-        from_prefix
-            .take_while(|key| key.starts_with(prefix))
-            .any(|key| has_lease(index, key, revision, id))
+    ) -> impl Iterator<Item = &'a [u8]> {
+        let from_prefix = (Bound::Included(prefix), Bound::Unbounded);
+        let keys = self.leases.get(&id).map(|lease| lease.keys.range::<[u8], _>(from_prefix));
+        keys.into_iter()
+            .flatten()
+            .map(|key| &key[..])
+            .take_while(move |key| key.starts_with(prefix))
+            .filter(move |key| has_lease(index, key, revision, id))
     }
 
     /// Removes ended leases and detached keys after the batch is published.

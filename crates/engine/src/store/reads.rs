@@ -82,9 +82,15 @@ impl Core {
         })
     }
 
-    pub(crate) fn lease_has_key_below(&self, id: LeaseId, prefix: &[u8]) -> bool {
+    pub(crate) fn find_lease_key(
+        &self,
+        id: LeaseId,
+        prefix: &[u8],
+        wanted: impl Fn(&[u8]) -> bool,
+    ) -> Option<Vec<u8>> {
         let state = self.state.read();
-        state.leases.has_key_below(id, prefix, &state.index, state.published.revision)
+        let mut keys = state.leases.keys_below(id, prefix, &state.index, state.published.revision);
+        keys.find(|key| wanted(key)).map(<[u8]>::to_vec)
     }
 
     pub(crate) fn lease_deadlines(&self) -> Vec<(LeaseId, Duration)> {

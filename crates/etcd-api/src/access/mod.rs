@@ -1,49 +1,41 @@
-//! Keeps clients from the keys of stored objects while access control is on.
+//! Keeps clients from the keys of stored objects: identifies the caller, and applies the rules of
+//! [`Protection`].
 //!
-//! It is on while the store has the key [`SECRET_KEY`]. Then only administrators with a client
-//! certificate, and servers of the same store that show the value of this key, may use keys below
-//! [`ROOT`]. The state is a part of the data, so it begins with the transaction that writes it, and
-//! a standby or a restored store has it as soon as it has the data that it protects.
-//!
-//! While it is off, the port still refuses to write jobs and their runs.
+//! The state on which the rules depend is a part of the data. So protection begins with the
+//! transaction that writes it, and a standby or a restored store has it as soon as it has the data
+//! that it protects.
 //!
 //! The port never writes the secrets: only the process of the primary chooses them. So a value that
 //! a client knows cannot be one of them (`decube.access.server_secrets`).
 //!
-//! Access control may be turned on while a request is executed. So a write is executed only if the
-//! secrets are still those of its check, and a read is checked again after it. All checks are a
-//! comparison of keys, unless the request reaches [`ROOT`].
+//! All checks are a comparison of keys, unless the request reaches `/decube/` or names a lease.
 
+mod checks;
+mod keys;
+mod owner;
 mod protection;
 mod reach;
 
 use std::sync::Arc;
 
-use decube_engine::{
-    Auth, AuthCaller, AuthError, Compare, CompareOperator, CompareTarget, Engine, KeyRange,
-    LeaseId, RangeRequest, Record,
-};
+use decube_engine::{Auth, Engine, Record};
 use decube_tls::ClientName;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use tonic::Status;
 
-pub(crate) use self::protection::Protection;
-pub(crate) use self::reach::Reach;
-use crate::store::Store;
-use crate::{auth, status};
-
-/// Begins the keys of all objects.
-pub(crate) const ROOT: &[u8] = b"/decube/";
-
-/// The key with the servers' secret. `decube.access.state` writes it.
-pub(crate) const SECRET_KEY: &[u8] = b"/decube/access/server-secret";
-
-/// The key with the servers' secret for the Kubernetes API, also while access control is off. It
-/// exists once the orchestrator has run.
-const KUBERNETES_SECRET_KEY: &[u8] = b"/decube/kubernetes/server-secret";
+pub(crate) use self::keys::SECRETS;
+pub(crate) use self::owner::LOCAL_ACCESS;
+pub use self::owner::OwnerToken;
+pub(crate) use self::protection::{Principal, Protection, administers};
+pub(crate) use self::reach::{KeyAccess, Reach};
+use crate::auth;
+use crate::options::ServeOptions;
 
 /// The header in which servers show the secret.
-pub(crate) static SECRET: HeaderName = HeaderName::from_static("decube-server-secret");
+static SECRET: HeaderName = HeaderName::from_static("decube-server-secret");
+
+/// The header in which the owner shows its token. With the secret, it marks a call that another
+/// server forwards for its own owner.
+static OWNER: HeaderName = HeaderName::from_static("decube-owner-token");
 
 /// Marks calls that a standby forwards for its clients. They are not forwarded again: two members
 /// may each take the other one for the primary.
@@ -73,6 +65,7 @@ pub(crate) struct Caller {
     /// The user in the certificate of the connection.
     name: Option<Arc<ClientName>>,
     secret: Option<HeaderValue>,
+    owner_token: Option<HeaderValue>,
     credentials: Option<Arc<Credentials>>,
     /// The certificate is that of a standby, and says nothing about the standby's client.
     pub(crate) is_forwarded: bool,
@@ -83,6 +76,7 @@ impl Caller {
         Self {
             name: name.cloned(),
             secret: headers.get(&SECRET).cloned(),
+            owner_token: headers.get(&OWNER).cloned(),
             credentials: None,
             is_forwarded: headers.contains_key(&FORWARDED),
         }
@@ -97,111 +91,22 @@ impl Caller {
         }));
     }
 
-    /// Executes a request unless it reaches protected keys.
-    pub(crate) async fn execute<Request: Reach, Reply>(
-        &self,
-        store: &Arc<Store>,
-        request: Request,
-        execute: impl AsyncFnOnce(Arc<Store>, Request) -> Result<Reply, Status>,
-    ) -> Result<Reply, Status> {
-        if !request.reaches_root() {
-            return execute(Arc::clone(store), request).await;
+    /// What this caller has proved. `secret` is that of the store's servers.
+    pub(crate) fn principal(&self, secret: Option<&[u8]>, options: &ServeOptions) -> Principal {
+        let shows = |header: &Option<HeaderValue>, expected: Option<&[u8]>| {
+            let both = header.as_ref().zip(expected);
+            both.is_some_and(|(shown, expected)| are_equal(shown.as_bytes(), expected))
+        };
+        let owner_token = options.owner.as_ref().map(|owner| owner.token.as_bytes());
+        if self.is_administrator() {
+            Principal::Administrator
+        } else if shows(&self.secret, secret) {
+            if self.owner_token.is_some() { Principal::Owner } else { Principal::Server }
+        } else if shows(&self.owner_token, owner_token) {
+            Principal::Owner
+        } else {
+            Principal::Anonymous
         }
-        // Rare, and boxed so that its state does not enlarge that of other calls.
-        Box::pin(self.execute_below_root(store, request, execute)).await
-    }
-
-    /// A write is executed only while the secrets are those of its check.
-    async fn execute_below_root<Request: Reach, Reply>(
-        &self,
-        store: &Arc<Store>,
-        request: Request,
-        execute: impl AsyncFnOnce(Arc<Store>, Request) -> Result<Reply, Status>,
-    ) -> Result<Reply, Status> {
-        let engine = &store.engine;
-        let premises = unchanged_secrets(engine);
-        self.check(engine, &request)?;
-        if !request.writes() {
-            let reply = execute(Arc::clone(store), request).await?;
-            self.check_root(engine)?;
-            return Ok(reply);
-        }
-        let caller = store.user.as_deref().cloned().unwrap_or_else(unchecked);
-        let caller = AuthCaller { premises: premises.clone(), ..caller };
-        let guarded = Arc::new(store.with_user(Arc::new(caller)));
-        let answer = execute(guarded, request).await;
-        if answer.as_ref().is_err_and(is_outdated) && unchanged_secrets(engine) != premises {
-            self.check_root(engine)?;
-            self.check_objects(engine)?;
-            return Err(status::protection_changed());
-        }
-        answer
-    }
-
-    fn check(&self, engine: &Engine, request: &impl Reach) -> Result<(), Status> {
-        self.check_root(engine)?;
-        if request.puts(reach::is_secret) {
-            return Err(status::secrets());
-        }
-        if request.puts(reach::is_command) {
-            self.check_commands(engine)?;
-        }
-        if request.reaches_objects() {
-            self.check_objects(engine)?;
-        }
-        Ok(())
-    }
-
-    /// Refuses to end, renew or describe a lease that has protected keys.
-    pub(crate) fn check_lease(&self, engine: &Engine, id: LeaseId) -> Result<(), Status> {
-        if let Err(refused) = self.check_root(engine)
-            && engine.lease_has_key_below(id, ROOT)
-        {
-            return Err(refused);
-        }
-        if let Err(refused) = self.check_objects(engine)
-            && [reach::KUBERNETES, reach::PODS]
-                .iter()
-                .any(|root| engine.lease_has_key_below(id, root))
-        {
-            return Err(refused);
-        }
-        Ok(())
-    }
-
-    /// Refuses all protected keys.
-    pub(crate) fn check_root(&self, engine: &Engine) -> Result<(), Status> {
-        match secret(engine) {
-            Some(secret) if !self.knows(&secret) && !self.is_administrator() => {
-                Err(status::protected())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Refuses to write jobs while access control is off. Only the owner of the server may, over
-    /// REST: otherwise every user of this machine could run commands as the user of an executor.
-    fn check_commands(&self, engine: &Engine) -> Result<(), Status> {
-        if secret(engine).is_some() || self.is_administrator() {
-            return Ok(());
-        }
-        Err(status::commands())
-    }
-
-    /// Refuses objects of the Kubernetes API while access control is off.
-    pub(crate) fn check_objects(&self, engine: &Engine) -> Result<(), Status> {
-        if secret(engine).is_some() || self.is_administrator() {
-            return Ok(());
-        }
-        match record(engine, KUBERNETES_SECRET_KEY) {
-            Some(secret) if !self.knows(&secret) => Err(status::objects()),
-            _ => Ok(()),
-        }
-    }
-
-    fn knows(&self, secret: &Record) -> bool {
-        let shown = self.secret.as_ref().map(HeaderValue::as_bytes).unwrap_or_default();
-        are_equal(shown, secret.value())
     }
 
     /// Whether a server of this store sends the call for itself.
@@ -230,21 +135,25 @@ impl Caller {
         self.name.as_ref().filter(|name| name.is_valid()).map(|name| name.user.clone())
     }
 
-    pub(crate) fn is_administrator(&self) -> bool {
+    fn is_administrator(&self) -> bool {
         let is_administrator = |name: &Arc<ClientName>| {
             name.is_valid() && name.groups.iter().any(|group| group == ADMINISTRATORS)
         };
         !self.is_forwarded && self.name.as_ref().is_some_and(is_administrator)
     }
 
-    /// Marks a call as forwarded by this standby. The primary accepts the standby's own
-    /// administrators by the secret; it decides about all other clients itself.
-    pub(crate) fn mark_forwarded(&self, engine: &Engine, headers: &mut HeaderMap) {
-        if self.is_administrator()
-            && let Some(secret) = secret(engine)
-            && let Ok(secret) = HeaderValue::from_bytes(secret.value())
-        {
-            headers.insert(&SECRET, secret);
+    /// Marks a call as forwarded by this standby.
+    pub(crate) fn mark_forwarded(
+        &self,
+        engine: &Engine,
+        options: &ServeOptions,
+        headers: &mut HeaderMap,
+    ) {
+        // A secret that the client shows stays as it is: the primary checks it.
+        let principal = self.principal(None, options);
+        if principal != Principal::Anonymous {
+            let secret = checks::secrets(engine).into_iter().flatten().next();
+            vouch_for(principal, secret.as_ref().map(Record::value), headers);
         }
         headers.insert(&FORWARDED, HeaderValue::from_static("1"));
         headers.remove(&PROOF);
@@ -259,34 +168,19 @@ impl Caller {
     }
 }
 
-/// The key with the secret; `None` while access control is off.
-fn secret(engine: &Engine) -> Option<Record> {
-    record(engine, SECRET_KEY)
-}
-
-fn record(engine: &Engine, key: &'static [u8]) -> Option<Record> {
-    let range = KeyRange { key: key.into(), ..KeyRange::default() };
-    let found = engine.range(&RangeRequest { range, ..RangeRequest::default() });
-    found.ok()?.records.pop()
-}
-
-/// The conditions that both secrets are still the present ones, or still absent.
-fn unchanged_secrets(engine: &Engine) -> Vec<Compare> {
-    let unchanged = |key: &'static [u8]| Compare {
-        range: KeyRange { key: key.into(), ..KeyRange::default() },
-        operator: CompareOperator::Equal,
-        target: CompareTarget::ModRevision(record(engine, key).map_or(0, |r| r.mod_revision().0)),
+/// Adds the secret to a forwarded call of a principal whose certificate or token the next server
+/// cannot check.
+pub(crate) fn vouch_for(principal: Principal, secret: Option<&[u8]>, headers: &mut HeaderMap) {
+    headers.remove(&OWNER);
+    let Some(secret) = secret.and_then(|secret| HeaderValue::from_bytes(secret).ok()) else {
+        return;
     };
-    [SECRET_KEY, KUBERNETES_SECRET_KEY].map(unchanged).into()
-}
-
-/// The sender of a command that needs no permission of an etcd user.
-fn unchecked() -> AuthCaller {
-    AuthCaller { is_unchecked: true, ..AuthCaller::default() }
-}
-
-fn is_outdated(refused: &Status) -> bool {
-    refused.message() == status::auth(AuthError::OldRevision).message()
+    match principal {
+        Principal::Anonymous => return,
+        Principal::Owner => drop(headers.insert(&OWNER, HeaderValue::from_static("forwarded"))),
+        Principal::Server | Principal::Administrator => {}
+    }
+    headers.insert(&SECRET, secret);
 }
 
 /// Compares in a time that depends only on the lengths.

@@ -1,52 +1,180 @@
-//! What the secrets of a store protect from clients that know none of them. Pure.
+//! Decides what a principal may do, for every kind of store. Pure.
+//!
+//! - No client puts a secret of the servers.
+//! - While access control is on, only servers and administrators use keys below `/decube/`.
+//! - While it is off, only administrators put jobs and runs. On a store with Kubernetes' objects,
+//!   only servers and administrators use those, or write pods.
+//! - A store is guarded while the orchestrator is on or it has jobs. Then anonymous clients use
+//!   only the open keys below `/decube/`, and do not administer the store.
 
+use decube_engine::{Compare, CompareOperator, CompareTarget, KeyRange, RangeRequest, Record};
 use tonic::Status;
 
-use super::reach::{self, Reach};
-use super::{KUBERNETES_SECRET_KEY, ROOT, SECRET_KEY};
+use super::keys::{COMMANDS, JOBS, KUBERNETES, Keys, PODS, ROOT, SECRETS};
+use super::reach::{KeyAccess, Reach};
+use crate::grpc::Method;
+use crate::options::GuardMode;
 use crate::status;
 
-/// The protection of a store at one revision.
-#[derive(Clone, Copy)]
+/// What the sender of a call has proved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Principal {
+    /// Nothing. This includes etcd's users, and certificates of other groups.
+    Anonymous,
+    /// That it can read the data directory of a server.
+    Owner,
+    /// That it knows the secret of the store's servers.
+    Server,
+    /// That it has a certificate of the group `system:masters`.
+    Administrator,
+}
+
+/// The state of a store on which the rules depend.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Protection {
-    /// Access control is on.
-    pub(crate) is_on: bool,
-    /// The store has objects of the Kubernetes API.
-    pub(crate) has_objects: bool,
+    mode: GuardMode,
+    /// The modification revisions of [`SECRETS`]; 0: the key does not exist.
+    secrets: [i64; 3],
+    has_job_rows: bool,
 }
 
 impl Protection {
-    /// The keys whose existence makes the fields true.
-    pub(crate) const KEYS: [&'static [u8]; 2] = [SECRET_KEY, KUBERNETES_SECRET_KEY];
+    pub(crate) fn new(mode: GuardMode, secrets: &[Option<Record>; 3], has_job_rows: bool) -> Self {
+        let revision = |secret: &Option<Record>| secret.as_ref().map_or(0, |r| r.mod_revision().0);
+        Self { mode, secrets: secrets.each_ref().map(revision), has_job_rows }
+    }
 
-    /// Refuses a request that reaches protected keys.
-    pub(crate) fn check(self, request: &impl Reach) -> Result<(), Status> {
-        if !request.reaches_root() {
-            Ok(())
-        } else if self.is_on {
-            Err(status::protected())
-        } else if request.puts(reach::is_secret) {
-            Err(status::secrets())
-        } else if request.puts(reach::is_command) {
-            Err(status::commands())
-        } else if self.has_objects && request.reaches_objects() {
-            Err(status::objects())
+    /// Whether [`Self::job_rows`] must be read. It takes time, and a secret usually decides.
+    pub(crate) fn depends_on_job_rows(mode: GuardMode, secrets: &[Option<Record>; 3]) -> bool {
+        mode == GuardMode::ByData && matches!(secrets, [_, None, None])
+    }
+
+    /// Counts the definitions of jobs, which guard a store before the primary has written a secret.
+    pub(crate) fn job_rows() -> RangeRequest {
+        RangeRequest { range: jobs(), count_only: true, ..RangeRequest::default() }
+    }
+
+    /// Whether access control is on.
+    pub(crate) fn is_on(self) -> bool {
+        self.secrets[0] != 0
+    }
+
+    fn has_objects(self) -> bool {
+        self.mode == GuardMode::Always || self.secrets[1] != 0
+    }
+
+    /// Whether the rules of a guarded store apply to this principal.
+    pub(crate) fn guards_against(self, principal: Principal) -> bool {
+        let has_jobs = self.secrets[2] != 0 || self.has_job_rows;
+        principal == Principal::Anonymous
+            && self.mode != GuardMode::Never
+            && (self.has_objects() || has_jobs)
+    }
+
+    /// Rejects a request that reaches keys which the principal may not use.
+    pub(crate) fn check(self, principal: Principal, request: &impl Reach) -> Result<(), Status> {
+        let denied = request.find_map(&mut |access| self.denial(principal, access));
+        denied.map_or(Ok(()), |status| Err(status()))
+    }
+
+    fn denial(self, principal: Principal, access: KeyAccess<'_>) -> Option<fn() -> Status> {
+        let keys = access.keys();
+        let is_trusted = matches!(principal, Principal::Server | Principal::Administrator);
+        let is_put = matches!(access, KeyAccess::Put(..));
+        let is_command = || COMMANDS.iter().any(|prefix| keys.overlap(prefix));
+        let is_object = || keys.overlap(KUBERNETES) || (access.is_write() && keys.overlap(PODS));
+        if !keys.overlap(ROOT) {
+            None
+        } else if self.is_on() && !is_trusted {
+            Some(status::protected)
+        } else if is_put && SECRETS.contains(&keys.key) {
+            Some(status::secrets)
+        } else if is_put && !self.is_on() && principal != Principal::Administrator && is_command() {
+            Some(status::commands)
+        } else if self.has_objects() && !is_trusted && is_object() {
+            Some(status::objects)
+        } else if self.guards_against(principal) && keys.are_guarded(self.has_objects()) {
+            Some(status::guarded_keys)
         } else {
-            Ok(())
+            None
         }
     }
 
-    /// Refuses a lease that has a protected key.
-    pub(crate) fn check_lease(self, keys: &[Vec<u8>]) -> Result<(), Status> {
-        let has_key_below = |root: &[u8]| keys.iter().any(|key| key.starts_with(root));
-        if self.is_on && has_key_below(ROOT) {
-            Err(status::protected())
-        } else if self.has_objects
-            && [reach::KUBERNETES, reach::PODS].into_iter().any(has_key_below)
-        {
-            Err(status::objects())
-        } else {
-            Ok(())
+    /// Whether some key would keep the principal from a lease.
+    pub(crate) fn restricts_leases(self, principal: Principal) -> bool {
+        self.denies_lease_with(principal, KUBERNETES)
+    }
+
+    /// Whether a key keeps the principal from ending, renewing or describing its lease.
+    pub(crate) fn denies_lease_with(self, principal: Principal, key: &[u8]) -> bool {
+        self.denial(principal, KeyAccess::Delete(Keys::single(key))).is_some()
+    }
+
+    /// Rejects the use of a lease that has this key: the end of the lease deletes it.
+    pub(crate) fn check_lease_with(self, principal: Principal, key: &[u8]) -> Result<(), Status> {
+        self.check(principal, &KeyAccess::Delete(Keys::single(key)))
+    }
+
+    /// Whether a key keeps anonymous clients of a guarded store from attaching their keys to its
+    /// lease. The open API of named leases ends every lease to which such an object is attached.
+    pub(crate) fn denies_attaching_to(self, key: &[u8]) -> bool {
+        Keys::single(key).are_guarded(self.has_objects())
+    }
+
+    /// Rejects a call that administers the store.
+    pub(crate) fn check_administration(self, principal: Principal) -> Result<(), Status> {
+        if self.guards_against(principal) { Err(status::guarded_store()) } else { Ok(()) }
+    }
+
+    /// The conditions under which the check of a write still holds when it is executed.
+    pub(crate) fn premises(self, request: &impl Reach) -> Vec<Compare> {
+        let is = |range, revision| Compare {
+            range,
+            operator: CompareOperator::Equal,
+            target: CompareTarget::ModRevision(revision),
+        };
+        let secrets = SECRETS.into_iter().zip(self.secrets).map(|(key, revision)| {
+            is(KeyRange { key: key.into(), ..KeyRange::default() }, revision)
+        });
+        if !request.reaches_guarded_keys() {
+            // The first job must not fail a write of a table.
+            return secrets.take(1).collect();
+        }
+        let no_jobs = self.guard_may_begin().then(|| is(jobs(), 0));
+        secrets.chain(no_jobs).collect()
+    }
+
+    /// Whether the row of a first job would change the rules.
+    fn guard_may_begin(self) -> bool {
+        self.mode == GuardMode::ByData && !self.guards_against(Principal::Anonymous)
+    }
+}
+
+fn jobs() -> KeyRange {
+    KeyRange { key: JOBS.0.into(), end: JOBS.1.into() }
+}
+
+/// Whether a method administers the whole store, whatever its request says. There is no default, so
+/// that a new method needs a decision.
+pub(crate) fn administers(method: Method) -> bool {
+    use Method as M;
+    match method {
+        // etcd's users could lock out the owner. Checksums are computed from all values.
+        M::AuthEnable | M::AuthDisable | M::Hash | M::HashKv | M::Downgrade | M::MoveLeader
+        | M::UserAdd | M::UserDelete | M::UserChangePassword | M::UserGrantRole | M::UserRevokeRole
+        | M::RoleAdd | M::RoleDelete | M::RoleGrantPermission | M::RoleRevokePermission
+        | M::MemberAdd | M::MemberRemove | M::MemberUpdate | M::MemberPromote => true,
+        // These are checked by their keys, leases or action.
+        M::Range | M::RangeStream | M::Put | M::Txn | M::DeleteRange | M::Watch | M::Snapshot
+        | M::LeaseRevoke | M::LeaseKeepAlive | M::LeaseTimeToLive | M::Alarm
+        | M::Lock | M::Unlock | M::Campaign | M::Proclaim | M::Leader | M::Observe | M::Resign
+        // A kube-apiserver compacts its store. That removes only history.
+        | M::Compact
+        // These neither return nor change guarded data.
+        | M::LeaseGrant | M::LeaseLeases | M::Status | M::Defragment | M::MemberList
+        | M::AuthStatus | M::Authenticate | M::UserGet | M::UserList | M::RoleGet | M::RoleList
+        | M::HealthCheck | M::HealthList | M::HealthWatch | M::Reflection | M::ReflectionAlpha => {
+            false
         }
     }
 }

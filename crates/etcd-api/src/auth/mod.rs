@@ -19,7 +19,7 @@ pub use self::jwt::{JwtError, JwtOptions};
 pub(crate) use self::passwords::{Passwords, decode_hash};
 pub(crate) use self::tokens::Tokens;
 
-use crate::access::Caller;
+use crate::access::{Caller, administers};
 use crate::grpc::Method;
 use crate::options::ServeOptions;
 use crate::status;
@@ -103,6 +103,9 @@ impl Store {
         caller: &Caller,
     ) -> Result<ForCall<'a>, Status> {
         if !self.engine.auth_is_enabled() {
+            if administers(method) {
+                caller.check_administration(self)?;
+            }
             return Ok(ForCall::Anyone(self));
         }
         let auth = self.engine.auth();

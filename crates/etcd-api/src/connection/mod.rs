@@ -11,14 +11,17 @@ mod pings;
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::future::{Future, poll_fn};
+use std::future::{Future, poll_fn, ready};
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use decube_tls::Socket;
+use http::Request;
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -26,9 +29,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use crate::access::LOCAL_ACCESS;
 use crate::grpc::RequestBody;
 use crate::options::ServeOptions;
-use crate::router::{Answer, Shared};
+use crate::router::{Answer, Answering, Shared};
 
 use self::calls::{AnswerBody, OpenCalls};
 use self::coalesce::Coalesced;
@@ -79,12 +83,13 @@ impl<Router: Answer> Connections<Router> {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
+        let Ok(address) = stream.local_addr() else { return };
         let accepted = tokio::select! {
             accepted = self.accept(stream) => accepted,
             () = self.shared.draining.cancelled() => return,
         };
         let ended = match accepted {
-            Ok(socket) => self.serve_http(socket).await,
+            Ok(socket) => self.serve_http(socket, address).await,
             Err(error) => Err(error.into()),
         };
         if let Err(error) = ended {
@@ -107,16 +112,25 @@ impl<Router: Answer> Connections<Router> {
         })
     }
 
-    /// Serves HTTP.
-    async fn serve_http(&self, socket: Socket) -> Result<(), Box<dyn Error + Send + Sync>> {
+    /// Serves HTTP. `address` is the one that the client reached.
+    async fn serve_http(
+        &self,
+        socket: Socket,
+        address: SocketAddr,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let calls = OpenCalls::default();
         let pings = PingWatch::new(calls.clone(), self.options.client_ping_interval_min);
         let name = socket.client_name().map(Arc::new);
         let stream = Coalesced::new(socket, pings, Arc::clone(&self.header_room));
         let router = Arc::clone(&self.router);
-        let service = service_fn(move |request| {
-            let (answer, call) =
-                (router.answer(request.map(RequestBody::Received), name.as_ref()), calls.clone());
+        let service = service_fn(move |request: Request<Incoming>| {
+            let answer: Answering = match &router.options().owner {
+                Some(owner) if request.uri().path() == LOCAL_ACCESS => {
+                    Box::pin(ready(Ok(owner.prove(request.uri(), address))))
+                }
+                _ => router.answer(request.map(RequestBody::Received), name.as_ref()),
+            };
+            let call = calls.clone();
             async move {
                 let response = answer.await?;
                 Ok::<_, Infallible>(response.map(|body| AnswerBody { body, _call: call }))

@@ -1,19 +1,20 @@
 //! Unary calls.
 
-use decube_engine::{Command, Error as Refusal, LeaseId, Outcome, Revision};
+use decube_engine::{Command, Compare, Error as Refusal, LeaseId, Outcome, Revision};
 use decube_front_end::Error;
 use http::Response;
-use prost::Message as _;
 use tonic::Status;
 
-use super::guard::Guard;
+use super::guard::{Guard, execute_if};
 use super::{FrontRouter, refusal, unsupported};
 use crate::access::Reach;
 use crate::convert;
 use crate::grpc::{self, Method, ReplyBody, RequestBody};
 use crate::metrics::{Call, OpenStream};
 use crate::router::name_product;
-use crate::service::{check_stream, health_check, health_list, in_chunks, mismatched};
+use crate::service::{
+    check_stream, health_check, health_list, in_chunks, is_key_not_found, mismatched,
+};
 use crate::status;
 use crate::wire::etcdserverpb as pb;
 use crate::wire::health;
@@ -104,17 +105,17 @@ impl FrontRouter {
         grpc::unary(body, &self.limits, self.counted(method), handler, grpc::message_response).await
     }
 
-    /// Refuses a write above the request limit, or on protected keys.
+    /// Refuses a write above the request limit, or on protected keys. Returns its premises.
     async fn check(
         &self,
         request: &(impl prost::Message + Reach),
         guard: Guard,
-    ) -> Result<(), Status> {
-        guard.check(&self.front, request).await?;
+    ) -> Result<Vec<Compare>, Status> {
+        let premises = guard.check(&self.front, request).await?;
         if request.encoded_len() + ENVELOPE_BYTES > self.options.request_bytes_max {
             return Err(status::request_too_large());
         }
-        Ok(())
+        Ok(premises)
     }
 
     pub(super) async fn execute(&self, command: Command) -> Result<Outcome, Status> {
@@ -135,8 +136,8 @@ impl FrontRouter {
     }
 
     async fn put(&self, request: pb::PutRequest, guard: Guard) -> Result<pb::PutResponse, Status> {
-        self.check(&request, guard).await?;
-        match self.execute(Command::Put(convert::put(request))).await? {
+        let premises = self.check(&request, guard).await?;
+        match execute_if(&self.front, premises, Command::Put(convert::put(request))).await? {
             Outcome::Put(result) => Ok(convert::put_reply(self.header(result.revision), result)),
             outcome => Err(mismatched(&outcome)),
         }
@@ -147,8 +148,9 @@ impl FrontRouter {
         request: pb::DeleteRangeRequest,
         guard: Guard,
     ) -> Result<pb::DeleteRangeResponse, Status> {
-        self.check(&request, guard).await?;
-        match self.execute(Command::DeleteRange(convert::delete_range(request))).await? {
+        let premises = self.check(&request, guard).await?;
+        let command = Command::DeleteRange(convert::delete_range(request));
+        match execute_if(&self.front, premises, command).await? {
             Outcome::DeleteRange(result) => {
                 Ok(convert::delete_range_reply(self.header(result.revision), result))
             }
@@ -157,27 +159,28 @@ impl FrontRouter {
     }
 
     async fn txn(&self, request: pb::TxnRequest, guard: Guard) -> Result<pb::TxnResponse, Status> {
-        guard.check(&self.front, &request).await?;
-        let is_too_large = request.encoded_len() + ENVELOPE_BYTES > self.options.request_bytes_max;
         let reply = convert::Reply::of(&request);
-        let convert::Transaction { request, empty_means_bad_sort } = convert::transaction(request);
-        let result = if request.is_read_only() {
-            self.front.read_txn(&request).await
-        } else if is_too_large {
-            return Err(status::request_too_large());
+        let convert::Transaction { request: txn, empty_means_bad_sort } =
+            convert::transaction(request.clone());
+        let result = if txn.is_read_only() {
+            let result = self.front.read_txn(&txn).await;
+            // After the read, so that it covers everything that the read has seen.
+            guard.check(&self.front, &request).await?;
+            result.map_err(|error| refusal(&error))
         } else {
-            match self.front.execute(Command::Txn(request)).await {
+            let premises = self.check(&request, guard).await?;
+            match execute_if(&self.front, premises, Command::Txn(txn)).await {
                 Ok(Outcome::Txn(result)) => Ok(result),
-                Ok(outcome) => return Err(mismatched(&outcome)),
-                Err(error) => Err(error),
+                Ok(outcome) => Err(mismatched(&outcome)),
+                Err(refused) => Err(refused),
             }
         };
         match result {
             Ok(result) => Ok(reply.txn(self.header(result.revision), result)),
-            Err(Error::Refused(Refusal::KeyNotFound)) if empty_means_bad_sort => {
+            Err(refused) if empty_means_bad_sort && is_key_not_found(&refused) => {
                 Err(status::invalid_sort_option())
             }
-            Err(error) => Err(refusal(&error)),
+            Err(refused) => Err(refused),
         }
     }
 

@@ -3,93 +3,140 @@
 //! The servers of a store share a secret, which the storage cluster holds outside of the keys that
 //! clients can name. Calls that show it, and those of administrators, may use all keys.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use decube_engine::{Error as Refusal, KeyRange, LeaseId, Operation, OperationResult};
-use decube_engine::{RangeRequest, TxnRequest};
+use decube_engine::{Command, Compare, Error as Refusal, KeyRange, LeaseId, Outcome, RangeRequest};
 use decube_front_end::{Error, FrontEnd};
 use decube_tls::ClientName;
-use http::{HeaderMap, HeaderValue};
+use http::HeaderMap;
 use tonic::Status;
 
-use super::refusal;
-use crate::access::{Caller, Protection, Reach, SECRET, are_equal};
+use super::{FrontRouter, refusal};
+use crate::access::{Caller, Principal, Protection, Reach, SECRETS, vouch_for};
+use crate::options::GuardMode;
 use crate::status;
 
 /// What a call may reach.
 #[derive(Clone, Copy)]
 pub(super) struct Guard {
-    is_trusted: bool,
+    principal: Principal,
+    mode: GuardMode,
 }
 
 impl Guard {
     pub(super) fn of(
-        front: &FrontEnd,
+        router: &FrontRouter,
         name: Option<&Arc<ClientName>>,
         headers: &HeaderMap,
     ) -> Self {
-        let shown = headers.get(&SECRET).map(HeaderValue::as_bytes).unwrap_or_default();
-        let is_server = are_equal(shown, front.secret());
-        let is_administrator = || Caller::of(name, headers).is_administrator();
-        Self { is_trusted: is_server || (name.is_some() && is_administrator()) }
+        let secret = &router.front.secret()[..];
+        let principal = Caller::of(name, headers).principal(Some(secret), &router.options);
+        Self { principal, mode: router.options.guard }
     }
 
-    /// Adds the secret to a call of an administrator, whose certificate the next server cannot see.
+    fn is_trusted(self) -> bool {
+        matches!(self.principal, Principal::Server | Principal::Administrator)
+    }
+
+    /// Passes the principal to the next server.
     pub(super) fn mark_forwarded(self, front: &FrontEnd, headers: &mut HeaderMap) {
-        if self.is_trusted
-            && let Ok(secret) = HeaderValue::from_bytes(front.secret())
-        {
-            headers.insert(&SECRET, secret);
-        }
+        vouch_for(self.principal, Some(front.secret()), headers);
     }
 
-    /// Refuses a request that reaches protected keys.
+    /// Rejects a request that reaches protected keys or their leases. Returns the conditions under
+    /// which this check of a write holds, for [`execute_if`].
     pub(super) async fn check(
         self,
         front: &FrontEnd,
         request: &(impl Reach + Sync),
-    ) -> Result<(), Status> {
-        if self.is_trusted || !request.reaches_root() {
-            return Ok(());
+    ) -> Result<Vec<Compare>, Status> {
+        if self.is_trusted() {
+            return Ok(Vec::new());
         }
-        protection(front).await?.check(request)
+        let mut leases = BTreeSet::new();
+        request.find_map(&mut |access| {
+            leases.extend(access.lease());
+            None::<()>
+        });
+        let reaches_root = request.reaches_root();
+        if !reaches_root && leases.is_empty() {
+            return Ok(Vec::new());
+        }
+        let protection = self.protection(front).await?;
+        protection.check(self.principal, request)?;
+        if protection.guards_against(self.principal) {
+            for id in leases {
+                let keys = keys_of(front, id).await?;
+                if keys.iter().any(|key| protection.denies_attaching_to(key)) {
+                    return Err(status::guarded_keys());
+                }
+            }
+        }
+        // Each condition costs the writer a read, so frequent writes of open keys have none.
+        let has_premises = request.writes() && request.reaches_guarded_keys();
+        Ok(if has_premises { protection.premises(request) } else { Vec::new() })
     }
 
-    /// Refuses clients without rights while access control is on.
-    pub(super) async fn check_root(self, front: &FrontEnd) -> Result<(), Status> {
-        if !self.is_trusted && protection(front).await?.is_on {
+    /// Rejects a change of alarms by a client without rights.
+    pub(super) async fn check_administration(self, front: &FrontEnd) -> Result<(), Status> {
+        if self.is_trusted() {
+            return Ok(());
+        }
+        let protection = self.protection(front).await?;
+        if protection.is_on() {
             return Err(status::protected());
         }
-        Ok(())
+        protection.check_administration(self.principal)
     }
 
-    /// Refuses to end, renew or describe a lease that has protected keys.
+    /// Rejects a call that ends, renews or describes a lease with protected keys.
     pub(super) async fn check_lease(self, front: &FrontEnd, id: LeaseId) -> Result<(), Status> {
-        if self.is_trusted {
+        if self.is_trusted() {
             return Ok(());
         }
-        let protection = protection(front).await?;
-        if !protection.is_on && !protection.has_objects {
+        let protection = self.protection(front).await?;
+        if !protection.restricts_leases(self.principal) {
             return Ok(());
         }
-        match front.lease_status(id, true).await {
-            Ok(lease) => protection.check_lease(&lease.keys),
-            // The caller reports it.
-            Err(Error::Refused(Refusal::LeaseNotFound)) => Ok(()),
-            Err(error) => Err(refusal(&error)),
-        }
+        let keys = keys_of(front, id).await?;
+        keys.iter().try_for_each(|key| protection.check_lease_with(self.principal, key))
+    }
+
+    async fn protection(self, front: &FrontEnd) -> Result<Protection, Status> {
+        let reads = SECRETS.map(|key| {
+            let range = KeyRange { key: key.into(), ..KeyRange::default() };
+            RangeRequest { range, ..RangeRequest::default() }
+        });
+        // Concurrent reads of single keys share one call to the cluster.
+        let [access, kubernetes, jobs] = &reads;
+        let found =
+            tokio::try_join!(front.range(access), front.range(kubernetes), front.range(jobs));
+        let found: [_; 3] = found.map_err(|error| refusal(&error))?.into();
+        let secrets = found.map(|mut found| found.records.pop());
+        let has_job_rows = Protection::depends_on_job_rows(self.mode, &secrets) && {
+            let rows = front.range(&Protection::job_rows()).await;
+            rows.map_err(|error| refusal(&error))?.count > 0
+        };
+        Ok(Protection::new(self.mode, &secrets, has_job_rows))
     }
 }
 
-async fn protection(front: &FrontEnd) -> Result<Protection, Status> {
-    let count = |key: &'static [u8]| {
-        let range = KeyRange { key: key.into(), ..KeyRange::default() };
-        Operation::Range(RangeRequest { range, count_only: true, ..RangeRequest::default() })
-    };
-    let success = Protection::KEYS.map(count).into();
-    let reads = TxnRequest { success, ..TxnRequest::default() };
-    let found = front.read_txn(&reads).await.map_err(|error| refusal(&error))?;
-    let exists =
-        |at| matches!(found.results.get(at), Some(OperationResult::Range(r)) if r.count > 0);
-    Ok(Protection { is_on: exists(0), has_objects: exists(1) })
+/// The keys of a lease. An unknown one has none: the call itself reports it.
+async fn keys_of(front: &FrontEnd, id: LeaseId) -> Result<Vec<Vec<u8>>, Status> {
+    match front.lease_status(id, true).await {
+        Ok(lease) => Ok(lease.keys),
+        Err(Error::Refused(Refusal::LeaseNotFound)) => Ok(Vec::new()),
+        Err(error) => Err(refusal(&error)),
+    }
+}
+
+/// Executes a write unless the protection has changed since its check.
+pub(super) async fn execute_if(
+    front: &FrontEnd,
+    premises: Vec<Compare>,
+    command: Command,
+) -> Result<Outcome, Status> {
+    let outcome = front.execute_if(premises, command).await.map_err(|error| refusal(&error))?;
+    outcome.ok_or_else(status::protection_changed)
 }

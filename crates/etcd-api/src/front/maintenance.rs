@@ -50,7 +50,7 @@ impl FrontRouter {
             Ok(AlarmAction::Deactivate) => false,
             Err(_) => return Err(status::unknown("alarm action", request.action)),
         };
-        guard.check_root(&self.front).await?;
+        guard.check_administration(&self.front).await?;
         if is_raised && kind == Some(AlarmKind::Corrupt) {
             return Err(status::corrupt_alarm_refused());
         }

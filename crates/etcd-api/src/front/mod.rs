@@ -87,7 +87,7 @@ impl FrontRouter {
         request: Request<RequestBody>,
         name: Option<Arc<ClientName>>,
     ) -> Response<ReplyBody> {
-        let guard = Guard::of(&self.front, name.as_ref(), request.headers());
+        let guard = Guard::of(&self, name.as_ref(), request.headers());
         if needs_writer(method) {
             match self.writer(request.headers()).await {
                 Ok(None) => {}

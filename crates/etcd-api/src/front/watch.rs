@@ -195,7 +195,7 @@ impl Stream {
         let (fragment, progress_notify) = (request.fragment, request.progress_notify);
         let reaching = request.reaches_root().then(|| request.clone());
         let created = match self.guard.check(&self.router.front, &request).await {
-            Ok(()) => {
+            Ok(_no_premises) => {
                 let created = self.watchers.create(convert::watch(request));
                 created.map_err(|refused| watch_refusal(refused).to_owned())
             }

@@ -119,7 +119,7 @@ impl Router {
             }
             Method::LeaseRevoke => {
                 let revoke = async |r: pb::LeaseRevokeRequest| {
-                    caller.check_lease(&store.engine, LeaseId(r.id))?;
+                    caller.check_lease(store, LeaseId(r.id))?;
                     service::lease_revoke(store, r).await
                 };
                 self.call(method, body, revoke).await
@@ -127,7 +127,7 @@ impl Router {
             Method::LeaseTimeToLive => {
                 let describe = async |r: pb::LeaseTimeToLiveRequest| {
                     let lease = service::lease_time_to_live(store, &r)?;
-                    caller.check_lease(&store.engine, LeaseId(r.id))?;
+                    caller.check_lease(store, LeaseId(r.id))?;
                     Ok(lease)
                 };
                 self.call(method, body, describe).await
@@ -137,7 +137,7 @@ impl Router {
                 self.call(method, body, answer).await
             }
             Method::Alarm => {
-                self.call(method, body, async |r| service::alarm(store, r).await).await
+                self.call(method, body, async |r| service::alarm(store, caller, r).await).await
             }
             Method::Status => {
                 let answer = async |_: pb::StatusRequest| Ok(service::member_status(store));

@@ -98,7 +98,7 @@ async fn renew(
     request: &pb::LeaseKeepAliveRequest,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
     let store = store.for_call(Method::LeaseKeepAlive, caller)?;
-    caller.check_lease(&store.engine, LeaseId(request.id))?;
+    caller.check_lease(&store, LeaseId(request.id))?;
     // The revision before the renewal: a lease that ends during it must not look renewed at a
     // later revision.
     let header = store.header(store.engine.revision());

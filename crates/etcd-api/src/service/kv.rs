@@ -71,7 +71,7 @@ async fn write_txn(store: &Store, request: TxnRequest) -> Result<TxnResult, Stat
     }
 }
 
-fn is_key_not_found(refusal: &Status) -> bool {
+pub(crate) fn is_key_not_found(refusal: &Status) -> bool {
     refusal.code() == Code::InvalidArgument
         && refusal.message() == status::refusal(&Error::KeyNotFound).message()
 }

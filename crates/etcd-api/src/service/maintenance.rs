@@ -5,6 +5,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::mismatched;
+use crate::access::Caller;
 use crate::status;
 use crate::store::Store;
 use crate::wire::etcdserverpb as pb;
@@ -50,6 +51,7 @@ pub(crate) fn member_status(store: &Store) -> pb::StatusResponse {
 /// and panics on such an action.
 pub(crate) async fn alarm(
     store: &Store,
+    caller: &Caller,
     request: pb::AlarmRequest,
 ) -> Result<pb::AlarmResponse, Status> {
     let kind = alarm_kind(&request)?;
@@ -60,6 +62,7 @@ pub(crate) async fn alarm(
         Ok(pb::alarm_request::AlarmAction::Deactivate) => false,
         Err(_) => return Err(status::unknown("alarm action", request.action)),
     };
+    caller.check_administration(store)?;
     store.check_root()?;
     if raised && kind == Some(AlarmKind::Corrupt) {
         return Err(status::corrupt_alarm_refused());

@@ -63,11 +63,10 @@ pub(crate) async fn snapshot(
     grpc::replies_response_with_first(Box::pin(unfold(Some((messages, open)), next))).await
 }
 
-/// A snapshot contains the keys that access control protects.
+/// A snapshot contains all protected keys.
 fn check(caller: &Caller, store: &Arc<Store>) -> Result<(), Status> {
     store.for_call(Method::Snapshot, caller)?;
-    caller.check_root(&store.engine)?;
-    caller.check_objects(&store.engine)
+    caller.check(store, &pb::SnapshotRequest::default())
 }
 
 /// The next encoded message. The digest is the last one, so a stream without it is incomplete.
@@ -102,7 +101,7 @@ async fn send(store: &Arc<Store>, caller: &Caller, sender: &Sender<Message>) -> 
     let engine = store.engine.clone();
     let opened = blocking(move || SnapshotWriter::open(&engine, ETCD_CLUSTER_VERSION));
     let mut snapshot = opened.await?;
-    // Access control may have been turned on before the revision of the snapshot.
+    // Protection may have begun before the revision of the snapshot.
     check(caller, store)?;
     let mut remaining_bytes = snapshot.size_bytes();
     tracing::info!(

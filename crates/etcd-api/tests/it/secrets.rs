@@ -15,8 +15,11 @@ use tonic::{Code, Status};
 use crate::served::{Served, owned, serve};
 use crate::standby::pair;
 
-pub(crate) const SECRET_KEYS: [&str; 2] =
-    ["/decube/access/server-secret", "/decube/kubernetes/server-secret"];
+pub(crate) const SECRET_KEYS: [&str; 3] = [
+    "/decube/access/server-secret",
+    "/decube/kubernetes/server-secret",
+    "/decube/jobs-server-secret",
+];
 
 #[track_caller]
 pub(crate) fn check_unwritten<T>(answer: Result<T, Status>) {

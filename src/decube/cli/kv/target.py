@@ -82,6 +82,7 @@ async def with_store(
 
     With `patient`, endpoints that cannot be reached are tried again until the timeout.
     """
+    from decube.cli.etcd_owner import as_owner
     from decube.store.remote import RemoteOptions, RemoteStore
     from decube.store.remote import TlsOptions as StoreTls
     from decube.store.remote.errors import NO_LEADER
@@ -98,7 +99,7 @@ async def with_store(
         # A refused connection is reported at once; a silent endpoint can use its whole share.
         connect_timeout_s=timeout_s / len(endpoints),
     )
-    store = RemoteStore(options)
+    store = RemoteStore(await asyncio.to_thread(as_owner, options))
     try:
         return await act(store)
     except Unavailable as error:

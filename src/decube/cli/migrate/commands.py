@@ -109,12 +109,13 @@ async def _migrate(
     *,
     dry_run: bool,
 ) -> None:
+    from decube.cli.etcd_owner import as_owner
     from decube.migration.migration import Migration
     from decube.store.remote import RemoteStore
 
     await check_reachable(stores[0], "from")
     await check_reachable(stores[1], "to")
-    source, target = RemoteStore(stores[0]), RemoteStore(stores[1])
+    source, target = [RemoteStore(await asyncio.to_thread(as_owner, side)) for side in stores]
     try:
         migration = Migration(source, target, options, printed)
         await (migration.check() if dry_run else migration.run())

@@ -22,8 +22,7 @@ class JobsSettings(Section, frozen=True, kw_only=True):
         bool,
         Meta(
             description="Whether jobs are accepted without access control although other machines "
-            "or web pages reach this server. Requests still need the owner's token, but clients "
-            "of the etcd port can change jobs without it."
+            "or web pages reach this server. Requests still need the owner's token."
         ),
     ] = False
     proctor_api: Annotated[

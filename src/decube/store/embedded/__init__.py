@@ -20,6 +20,7 @@ from decube.store.embedded.options import (
     JwtOptions,
     ListenerTls,
     ListenerTlsStatus,
+    OwnerToken,
 )
 from decube.store.embedded.store import EmbeddedStore
 
@@ -32,6 +33,7 @@ __all__ = [
     "JwtOptions",
     "ListenerTls",
     "ListenerTlsStatus",
+    "OwnerToken",
     "ReplayLog",
     "RestoredStore",
     "import_etcd_file",

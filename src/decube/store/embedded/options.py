@@ -110,10 +110,22 @@ class JwtOptions(msgspec.Struct, frozen=True, kw_only=True):
     private_key_file: Path | None = None
 
 
+class OwnerToken(msgspec.Struct, frozen=True, kw_only=True):
+    """What identifies the owner of the server on the etcd port, and the file that contains it."""
+
+    file: Path
+    token: str
+
+    def __repr__(self) -> str:
+        return f"OwnerToken({self.file})"
+
+
 class EtcdListenerOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of the etcd port. Port 0 selects a free port.
 
     `MemberList` returns `advertise_client_urls`, or the listening address if they are empty.
+    `is_guarded` keeps anonymous clients from the data that guarded APIs trust; with None, that
+    holds while the store has jobs or objects of the Kubernetes API.
     """
 
     address: str = "127.0.0.1:2379"
@@ -128,3 +140,5 @@ class EtcdListenerOptions(msgspec.Struct, frozen=True, kw_only=True):
     jwt: JwtOptions | None = None
     bcrypt_cost: int = 10
     tls: ListenerTls | None = None
+    is_guarded: bool | None = None
+    owner: OwnerToken | None = None

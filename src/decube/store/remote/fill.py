@@ -31,6 +31,7 @@ from decube.kit.errors import (
     TooLarge,
     Unavailable,
 )
+from decube.model.guarded_keys import JOB_PREFIXES
 from decube.model.server_secrets import SERVER_SECRETS
 from decube.store.remote.codec import encode_put, encode_txn
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
@@ -61,10 +62,6 @@ TRIES_MAX: Final = 8
 KEEP_ALIVES_PER_TTL: Final = 3
 LEASES_AT_ONCE: Final = 32
 
-# A DeCube without access control accepts these only over its own API.
-_JOBS: Final = tuple(
-    b"/decube/%s/" % kind for kind in (b"executors", b"job-secrets", b"jobs", b"runs", b"schedules")
-)
 _POSITION: Final = KeyRange(PROGRESS_KEY)
 _EVERYTHING: Final = KeyRange(b"\0", b"\0")
 _ABSENT: Final = 0
@@ -222,7 +219,7 @@ class Filling:
         except TooLarge:
             self._bytes_max = max(1, self._bytes_max // 2)
         except Denied:
-            kept = tuple(put for put in puts if not put.key.startswith(_JOBS))
+            kept = tuple(put for put in puts if not put.key.startswith(JOB_PREFIXES))
             if len(kept) == len(puts):
                 raise
             self.left_out += len(puts) - len(kept)

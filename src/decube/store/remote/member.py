@@ -38,7 +38,7 @@ class Member:
         self._arguments = _channel_arguments(options)
         is_secure = endpoint.tls or options.tls is not None
         self._certificates = ConnectionCertificates(options.tls) if is_secure else None
-        self.session = Session(options, clock)
+        self.session = Session(endpoint, options, clock)
         self._open()
 
     async def renew_certificates(self) -> None:

@@ -73,13 +73,15 @@ class RemoteOptions(msgspec.Struct, frozen=True, kw_only=True):
     reads are repeated on other endpoints; writes only if they were certainly not executed. Without
     `patient`, each endpoint is tried once, for a user who waits at a terminal. A watch that finds
     no endpoint for `watch_resume_timeout_s` ends with `Unavailable`. `identify` returns metadata
-    for the next call, in place of `credentials`. `backend` is the value of `StoreStatus.backend`.
+    for the next call, in place of `credentials`, and `extra_metadata` more for one endpoint.
+    `backend` is the value of `StoreStatus.backend`.
     """
 
     endpoints: tuple[str, ...]
     tls: TlsOptions | None = None
     credentials: Credentials | None = None
     identify: Callable[[], Awaitable[Metadata]] | None = None
+    extra_metadata: Callable[[Endpoint], Metadata] | None = None
     request_timeout_s: float = 10.0
     patient: bool = True
     connect_timeout_s: float = 2.0

@@ -25,7 +25,7 @@ from decube.store.types import NOT_SENT
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.store.remote.options import Credentials, Metadata, RemoteOptions
+    from decube.store.remote.options import Credentials, Endpoint, Metadata, RemoteOptions
 
 NO_METADATA: Final[Metadata] = ()
 # The default TTL of an unused token is 300 s. Where it is shorter, streams are opened again.
@@ -44,7 +44,9 @@ _log = logging.getLogger("decube.store")
 class Session:
     """Our user at one endpoint. Call `open` with each new channel."""
 
-    def __init__(self, options: RemoteOptions, clock: Clock) -> None:
+    def __init__(self, endpoint: Endpoint, options: RemoteOptions, clock: Clock) -> None:
+        self._endpoint = endpoint
+        self._extra_metadata = options.extra_metadata
         self._credentials = credentials = options.credentials
         self._identify = options.identify
         self._clock = clock
@@ -71,13 +73,19 @@ class Session:
         Raises `Unauthenticated` when etcd rejects the user, and `Unavailable` with the reason
         `NOT_SENT` when it does not answer.
         """
+        user = await self._user(timeout_s, age_s_max, rejected)
+        return user if self._extra_metadata is None else user + self._extra_metadata(self._endpoint)
+
+    async def _user(
+        self, timeout_s: float, age_s_max: float, rejected: Metadata | None
+    ) -> Metadata:
         if self._credentials is None:
             return NO_METADATA if self._identify is None else await self._identify()
         try:
             async with asyncio.timeout(timeout_s), self._renewing:
                 known = self._metadata
                 is_old = self._clock.monotonic_s() - self._since_s > age_s_max
-                if known is None or known is rejected or is_old:
+                if known is None or _is_part_of(known, rejected) or is_old:
                     began_s = self._clock.monotonic_s()
                     known = self._metadata = await self._renew(self._credentials)
                     self._since_s = began_s
@@ -117,3 +125,7 @@ class Session:
                 credentials.username,
             )
         self._warned = True
+
+
+def _is_part_of(user: Metadata, sent: Metadata | None) -> bool:
+    return sent is not None and sent[: len(user)] == user

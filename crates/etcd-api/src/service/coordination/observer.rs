@@ -115,6 +115,8 @@ async fn elected(steps: Steps<'_>, prefix: &Bytes) -> Result<(LeaderResponse, By
     let mut watched = Watched::new(steps, prefix.clone(), end_of(prefix), from)?;
     loop {
         let (_, events) = watched.next(steps).await?;
+        // The caller's permissions may have changed.
+        steps.range(oldest(prefix)).await?;
         if let Some(event) = events.into_iter().find(|event| !event.record.is_tombstone()) {
             let key = Bytes::copy_from_slice(event.record.key());
             return Ok((response(steps, event.record.mod_revision(), event.record), key));

@@ -53,7 +53,7 @@ impl Steps<'_> {
 
     /// Executes a request with the caller's present permissions, again if users or roles changed
     /// during it.
-    async fn execute<Request: Reach + Clone, Reply>(
+    async fn execute<Request: Reach, Reply>(
         &self,
         request: Request,
         execute: impl AsyncFn(&Store, Request) -> Result<Reply, Status>,

@@ -1,54 +1,70 @@
-//! Ends the watchers of protected keys when access control is turned on.
+//! Ends the watchers of protected keys when their protection begins.
 //!
 //! The check before each delivery decides. Without events a watcher would stay open, so the stream
-//! also watches the key that turns access control on.
+//! also watches the secrets, whose creation begins the protection.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use decube_engine::{KeyRange, WatchId, WatchItem, WatchRequest, WatchStream};
+use tonic::Status;
 
-use crate::access::SECRET_KEY;
+use crate::access::{Principal, Protection, SECRETS};
+use crate::wire::etcdserverpb::WatchCreateRequest;
 
-/// The id of the additional watcher. Clients use none below zero.
-const SWITCH: WatchId = WatchId(i64::MIN);
+/// The ids of the watchers of the secrets. Clients use none below zero.
+const SWITCHES: [WatchId; SECRETS.len()] =
+    [WatchId(i64::MIN), WatchId(i64::MIN + 1), WatchId(i64::MIN + 2)];
 
-/// The watchers of a stream whose ranges reach protected keys.
+/// The watchers of a stream whose ranges reach keys below `/decube/`.
 #[derive(Default)]
-pub(super) struct ProtectedWatchers(BTreeSet<WatchId>);
+pub(super) struct ProtectedWatchers {
+    requests: BTreeMap<WatchId, WatchCreateRequest>,
+    /// The state in which all of them were allowed.
+    checked: Option<(Protection, Principal)>,
+}
 
 impl ProtectedWatchers {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.requests.is_empty()
     }
 
-    pub(super) fn add(&mut self, id: WatchId, watchers: &WatchStream) {
-        if self.0.is_empty() {
-            let range = KeyRange { key: SECRET_KEY.into(), ..KeyRange::default() };
-            let switch = WatchRequest { range, id: Some(SWITCH), ..WatchRequest::default() };
-            if let Err(error) = watchers.create(switch) {
-                tracing::debug!(%error, "watchers will end with their next event");
+    pub(super) fn add(&mut self, id: WatchId, request: WatchCreateRequest, watchers: &WatchStream) {
+        if self.is_empty() {
+            for (key, id) in SECRETS.into_iter().zip(SWITCHES) {
+                let range = KeyRange { key: key.into(), ..KeyRange::default() };
+                let switch = WatchRequest { range, id: Some(id), ..WatchRequest::default() };
+                if let Err(error) = watchers.create(switch) {
+                    tracing::debug!(%error, "watchers will end with their next event");
+                }
             }
         }
-        self.0.insert(id);
+        self.requests.insert(id, request);
+        self.checked = None;
     }
 
     pub(super) fn remove(&mut self, id: WatchId, watchers: &WatchStream) {
-        if self.0.remove(&id) && self.0.is_empty() {
-            watchers.cancel(SWITCH);
+        if self.requests.remove(&id).is_some() && self.is_empty() {
+            for id in SWITCHES {
+                watchers.cancel(id);
+            }
         }
     }
 
-    /// Returns all of them, to be cancelled.
-    pub(super) fn take(&mut self, watchers: &WatchStream) -> BTreeSet<WatchId> {
-        watchers.cancel(SWITCH);
-        std::mem::take(&mut self.0)
+    /// Returns the watchers that are not allowed any more, which the caller must cancel.
+    pub(super) fn denied(&mut self, standing: (Protection, Principal)) -> Vec<(WatchId, Status)> {
+        if self.checked.replace(standing) == Some(standing) {
+            return Vec::new();
+        }
+        let (protection, principal) = standing;
+        let denial = |(id, request)| Some((id, protection.check(principal, request).err()?));
+        self.requests.iter().map(|(id, request)| (*id, request)).filter_map(denial).collect()
     }
 
-    /// Removes the items of ended watchers, and those of the additional one.
+    /// Removes the items of ended watchers, and those of the secrets' watchers.
     pub(super) fn filter(ended: &BTreeSet<WatchId>, items: &mut Vec<WatchItem>) {
         items.retain(|item| match item {
             WatchItem::Events { id, .. } | WatchItem::Compacted { id, .. } => {
-                *id != SWITCH && !ended.contains(id)
+                !SWITCHES.contains(id) && !ended.contains(id)
             }
             WatchItem::Progress { id, .. } => id.is_none_or(|id| !ended.contains(&id)),
             WatchItem::Closed | WatchItem::Latched { .. } => true,

@@ -1,7 +1,6 @@
 //! Creates the watchers of a Watch call, and ends those that the client cancels or may not have any
 //! more.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use decube_engine::{
@@ -20,12 +19,9 @@ use crate::wire::etcdserverpb as pb;
 impl WatchResponses {
     pub(super) fn create(&mut self, request: pb::WatchCreateRequest) {
         let (fragment, progress_notify) = (request.fragment, request.progress_notify);
-        let reaches_root = request.reaches_root();
-        if reaches_root && let Err(refused) = self.caller.check_root(&self.store.engine) {
-            return self.refuse(reason(&refused));
-        }
-        if request.reaches_objects()
-            && let Err(refused) = self.caller.check_objects(&self.store.engine)
+        let below_root = request.reaches_root().then(|| request.clone());
+        if below_root.is_some()
+            && let Err(refused) = self.caller.check(&self.store, &request)
         {
             return self.refuse(reason(&refused));
         }
@@ -41,8 +37,8 @@ impl WatchResponses {
                 if let Some(user) = user {
                     self.permitted.add(id, user, range);
                 }
-                if reaches_root {
-                    self.protected.add(id, &self.watchers);
+                if let Some(request) = below_root {
+                    self.protected.add(id, request, &self.watchers);
                 }
                 if fragment {
                     self.fragmenting.insert(id);
@@ -105,12 +101,9 @@ impl WatchResponses {
     /// Ends watchers of protected keys that the client may not read any more. Removes their items,
     /// which were taken before this check.
     pub(super) fn end_protected(&mut self, items: &mut Vec<WatchItem>) {
-        let Err(refused) = self.caller.check_root(&self.store.engine) else {
-            return ProtectedWatchers::filter(&BTreeSet::new(), items);
-        };
-        let ended = self.protected.take(&self.watchers);
-        ProtectedWatchers::filter(&ended, items);
-        for id in ended {
+        let denied = self.protected.denied(self.caller.standing(&self.store));
+        ProtectedWatchers::filter(&denied.iter().map(|(id, _)| *id).collect(), items);
+        for (id, refused) in denied {
             self.cancel(id, reason(&refused));
         }
     }
