@@ -13,6 +13,7 @@ import msgspec
 from decube.kit.errors import Compacted
 from decube.migration.record import OWN_KEYS
 from decube.migration.source import Pages, read_range
+from decube.model.guarded_keys import JOB_PREFIXES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -36,7 +37,7 @@ class Comparing:
     """`states` returns the newest pair of revisions with the same keys."""
 
     def __init__(self, sides: Sides, states: Callable[[], tuple[int, int]]) -> None:
-        self._target = sides.target.store
+        self._target = sides.target
         self._observer = sides.observer
         self._naming = sides.naming
         self._clock = sides.clock
@@ -69,17 +70,21 @@ class Comparing:
 
     async def _compare(self, page: Page, target_revision: int, result: Comparison) -> None:
         renamed = self._naming.renamed
-        wanted = [
-            (renamed(kv.key), kv.value, kv.lease) for kv in page.kvs if kv.key not in OWN_KEYS
-        ]
+        wanted = [(renamed(kv.key), kv.value, kv.lease) for kv in page.kvs if self._is_data(kv.key)]
         keys = self._naming.range_from(page.start, page.end)
-        found = await read_range(self._target, keys, revision=target_revision, about=len(wanted))
+        found = await read_range(
+            self._target.store, keys, revision=target_revision, about=len(wanted)
+        )
         if found != wanted:
-            found = [change for change in found if change[0] not in OWN_KEYS]
+            found = [change for change in found if self._is_data(change[0])]
         if found != wanted:
             differences = sorted({change[0] for change in set(found) ^ set(wanted)})
             result.different += differences[: DIFFERENT_KEYS_MAX - len(result.different)]
         result.equal += len(wanted) - len(set(wanted) - set(found) if found != wanted else ())
+
+    def _is_data(self, key: bytes) -> bool:
+        """Return whether both stores must have a key. A target may reject those of jobs."""
+        return key not in OWN_KEYS and not (self._target.left_out and key.startswith(JOB_PREFIXES))
 
 
 def named(keys: Iterable[bytes]) -> str:
