@@ -150,6 +150,10 @@ TOOLS: Final[dict[str, Tool]] = {
     "etcdctl 3.4": _etcd_client("etcdctl", "3.4", "apt-get install etcd-client"),
     "fish": _debian("fish"),
     "ip": _debian("iproute2", "ip"),
+    "libfaketime": Tool(
+        lambda: next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None),
+        "apt-get install libfaketime",
+    ),
     "libseccomp": Tool(
         _condition(lambda: ctypes.util.find_library("seccomp")), "apt-get install libseccomp2"
     ),

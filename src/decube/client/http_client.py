@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 _IDLE_MAX: Final = 256
 _PORTS: Final = (443, 80)
 _CONNECT_S_MAX: Final = 10.0
+_UNAUTHORIZED: Final = 401
 _UNAVAILABLE: Final = 503
 C = TypeVar("C", bound=Connection)
 
@@ -69,6 +70,9 @@ class HttpClient:
             raise
         if answer.status == _UNAVAILABLE:
             self._turn_away()
+        elif answer.status == _UNAUTHORIZED:
+            # A connection keeps the certificate of its handshake, even after that has expired.
+            self.close()
         return answer
 
     async def _answer(self, message: bytes) -> Answer:

@@ -124,6 +124,14 @@ def read_host(text: str) -> str:
     return bare
 
 
+def read_certificate_name(text: str) -> str:
+    """Read a host as a certificate has it, which may begin with `*.`."""
+    host = text.removeprefix("*.")
+    if not host or not host.isascii():
+        raise ValueError(f'"{text}" is not a host in ASCII: write other names as xn--...')
+    return text.removesuffix(host) + read_host(host).rstrip(".").lower()
+
+
 def _check_host_name(text: str) -> None:
     if _SCHEME.match(text):
         raise ValueError(f'"{text}" is a URL: write only the host')

@@ -148,7 +148,7 @@ async def open_application(
     if orchestrator is not None:
         await listeners.open_kubernetes(orchestrator)
     tasks = [task for part in parts for task in part.tasks()]
-    tasks += _tasks(facts, certificates, metrics)
+    tasks += _tasks(facts, certificates, orchestrator, metrics)
     if settings.store.backend != "embedded":
         work = () if orchestrator is None else (orchestrator.leader_work,)
         tasks.append(_leadership(settings, facts, store, work))
@@ -208,15 +208,25 @@ def _parts(facts: NodeFacts, backend: Backend, common: _Common) -> tuple[Part, .
     )
 
 
-def _tasks(facts: NodeFacts, certificates: Certificates, metrics: CollectorRegistry) -> list[Task]:
+def _tasks(
+    facts: NodeFacts,
+    certificates: Certificates,
+    orchestrator: Orchestrator | None,
+    metrics: CollectorRegistry,
+) -> list[Task]:
     """Return the tasks of the process itself."""
     settings = facts.settings
     tasks = []
     if interval_s := watchdog_interval_s():
         tasks.append(Task("watchdog", lambda: keep_alive(interval_s)))
-    if certificates.by_listener:
+    by_listener = dict(certificates.by_listener)
+    if orchestrator is not None:
+        by_listener["kubernetes"] = orchestrator.certificates.serving
+        metrics.register(orchestrator.certificates)
+        tasks.append(Task("kubernetes-certificates", orchestrator.certificates.run))
+    if by_listener:
         reload_s = settings.security.reload_interval.seconds
-        watch = CertificateWatch(certificates.by_listener, reload_s, metrics)
+        watch = CertificateWatch(by_listener, reload_s, metrics)
         tasks.append(Task("certificates", watch.run))
     return tasks
 

@@ -18,11 +18,10 @@ from decube.kit.errors import Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
-from decube.parts.orchestrator.identity.files import DIRECTORY, IdentityFiles
+from decube.parts.orchestrator.identity.files import IdentityFiles
+from decube.parts.orchestrator.identity.renewal import CertificateRenewal
 from decube.parts.orchestrator.node_registry.configuration import read_registry
 from decube.parts.orchestrator.part import OrchestratorPart
-from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS
-from decube.serving.certificate import ServerCertificate
 from decube.serving.part import Task
 from decube.serving.rest.drain import Drain
 from decube.serving.rest.listener import HttpListener, ListenerOptions
@@ -42,8 +41,6 @@ if TYPE_CHECKING:
 _HEADER_BYTES_MAX: Final = 64 * 1024
 _CONNECTIONS_MAX: Final = 20_000
 _TIMEOUT_S: Final = 60.0
-_NAMES: Final = ("localhost", "127.0.0.1", "::1", "kubernetes", "kubernetes.default")
-_SERVICE: Final = ("kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
 _log = structlog.get_logger("decube.kubernetes")
 
 
@@ -66,12 +63,10 @@ class Orchestrator:
         registry = read_registry(os.environ)
         self._address = settings.address
         self._drain = Drain()
-        now = SystemClock().now()
         try:
-            self._files = IdentityFiles(data_directory, keyring.identity(), now)
-            own = self._own_host(self._address)
-            hosts = dict.fromkeys((*_NAMES, *_SERVICE, API_ADDRESS, own))
-            certificate = ServerCertificate(self._files.tls(tuple(hosts)), now)
+            self._files = IdentityFiles(data_directory, keyring.identity())
+            names = (self._own_host(self._address), *settings.certificate_names)
+            self.certificates = CertificateRenewal(self._files, names, SystemClock())
             self.part = OrchestratorPart(
                 store,
                 self._files.identity(),
@@ -90,7 +85,7 @@ class Orchestrator:
         self.connection_details = ConnectionDetailsPart(
             self.part.servers,
             self._files.identity().authority,
-            data_directory.absolute() / DIRECTORY / "kubeconfig",
+            self._files.kubeconfig.absolute(),
         )
         bounds = Bounds(
             timeout_s=_TIMEOUT_S,
@@ -99,6 +94,7 @@ class Orchestrator:
             new_request_id=RandomIds().request_id,
             streamed_suffixes=(),
         )
+        certificate = self.certificates.serving
         options = ListenerOptions(listen=self._address, bounds=bounds, certificate=certificate)
         self._listener = HttpListener(self.part.api, options)
 
@@ -120,7 +116,8 @@ class Orchestrator:
         """Serve the API, and write the owner's access to it. Raises `OSError`."""
         opened = await self._listener.start()
         self.part.servers.own = Place(self._own_host(opened), opened.port)
-        file = self._files.write_kubeconfig(str(opened))
+        self.certificates.write_kubeconfig(str(opened.reachable))
+        file = self._files.kubeconfig
         _log.info("the Kubernetes API is ready", address=str(opened), kubeconfig=str(file))
         if self._facts.settings.orchestrator.agent_enabled:
             running = run_agent(file, self._directory / "agent")

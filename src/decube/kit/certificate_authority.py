@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 # The clocks of machines differ, and a late one must also accept a new certificate.
 _BACKDATED: Final = timedelta(minutes=5)
+WRONG_TIME_ZONE: Final = timedelta(hours=15)
+"""A hardware clock in local time is ahead by less than this until the system corrects it."""
 _DERIVED: Final = b"decube certificate authority v1"
 _P256_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
@@ -55,10 +57,11 @@ class Authority(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Validity:
-    """The time from `now` for which a certificate is valid."""
+    """The time from `now` for which a certificate is valid. It begins `backdated` earlier."""
 
     now: datetime
     duration: timedelta
+    backdated: timedelta = _BACKDATED
 
     @property
     def end(self) -> datetime:
@@ -145,7 +148,7 @@ def certify(
             _subject(request.name, request.groups),
             subject_of(authority.certificate),
             key,
-            Validity(validity.now, end - validity.now),
+            Validity(validity.now, end - validity.now, validity.backdated),
         )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage("digital_signature"), critical=True)
@@ -180,7 +183,7 @@ def _begun(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(validity.now - _BACKDATED)
+        .not_valid_before(validity.now - validity.backdated)
         .not_valid_after(validity.end)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )

@@ -76,6 +76,14 @@ class CertificateFacts:
         """Return the time until it expires, negative after that."""
         return self.not_after - now
 
+    def is_valid(self, now: datetime) -> bool:
+        """Return whether its time has begun and not ended."""
+        return self.not_before <= now < self.not_after
+
+    def is_due(self, now: datetime) -> bool:
+        """Return whether to renew it: in its last third, or after the clock was set back."""
+        return not self.is_valid(now) or self.left(now) <= (self.not_after - self.not_before) / 3
+
 
 def read_certificates(pem: bytes) -> list[x509.Certificate]:
     """Read all certificates of a PEM text. Raises `ValueError` with the reason."""

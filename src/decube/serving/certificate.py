@@ -83,9 +83,13 @@ class ServerCertificate:
         if signature != self._settling:
             self._settling = signature
             return False
-        self._seen = signature
-        self.material = read_material(self.tls, now)
+        self.reload(now)
         return True
+
+    def reload(self, now: datetime) -> None:
+        """Use the files at once, because both are complete. Raises `Invalid`."""
+        self._seen = self._signature()
+        self.material = read_material(self.tls, now)
 
     def _signature(self) -> Signature:
         return tuple(_look(file) for file in _files(self.tls))

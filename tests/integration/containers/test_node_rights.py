@@ -14,7 +14,7 @@ from tests.support.agent import Agent, Cluster
 
 from decube.client.kubernetes.kubeconfig import read_access
 from decube.kit.clock import ManualClock, SystemClock
-from decube.parts.orchestrator.agent.joining import Renewal
+from decube.parts.orchestrator.agent.credentials import Credentials
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -114,7 +114,7 @@ def test_a_certificate_is_renewed_before_its_end(cluster: Cluster, tmp_path: Pat
     def is_renewed(days: int) -> bool:
         clock = ManualClock(SystemClock().now() + timedelta(days=days))
 
-        return asyncio.run(Renewal(read_access(file), "one", file, clock).renew_if_due())
+        return asyncio.run(Credentials(read_access(file), file, clock, node="one").renew_if_due())
 
     assert not is_renewed(0)
     assert is_renewed(10_000)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -12,7 +13,11 @@ from decube.daemon.cluster_certificates import derive_certificates
 from decube.daemon.own_machine import find_own_machine
 from decube.kit.certificates import read_certificates
 from decube.kit.clock import SystemClock
-from decube.parts.etcd_clusters.certificates import CertificateFiles, renew_certificates
+from decube.parts.etcd_clusters.certificates import (
+    CertificateFiles,
+    derive_authority,
+    renew_certificates,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -94,3 +99,12 @@ def test_a_renewal_replaces_one_file(tmp_path: Path) -> None:
 
 def test_servers_on_one_machine_need_no_certificates(tmp_path: Path) -> None:
     assert issue(tmp_path, 1, secret="", host="127.0.0") is None
+
+
+def test_certificates_are_renewed_after_the_clock_was_set_back(tmp_path: Path) -> None:
+    """Certificates from the future were kept, although no peer accepts them."""
+    now = SystemClock().now()
+    ca = derive_authority(tmp_path, ["a secret of the test"])
+    assert len(renew_certificates(ca, ["localhost"], now + timedelta(days=30))) == 3
+    assert len(renew_certificates(ca, ["localhost"], now)) == 3
+    assert renew_certificates(ca, ["localhost"], now - timedelta(hours=14)) == []

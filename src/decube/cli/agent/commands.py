@@ -16,6 +16,7 @@ from decube.cli.output import print_line, print_object
 from decube.cli.program_log import log_to_stderr
 from decube.cli.table import print_table
 from decube.containers.types import CONTAINERD
+from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
 
@@ -86,10 +87,9 @@ def agent(
     name = name or os.environ.get("MUBELET_NODE_NAME", "")
     name = name or own_name()
     file = kubeconfig or data_dir / "kubeconfig"
-    if token and not file.exists():
-        if not server:
-            raise Invalid("--token needs the server: add --server HOST:6443", field="server")
-        asyncio.run(join(server, token, name, file))
+    is_own = file == data_dir / "kubeconfig"
+    if token and (is_own or not file.exists()):
+        asyncio.run(join(server, token, name, file, SystemClock().now()))
     if not (kubeconfig or file.exists()):
         file = own_kubeconfig(node)
     access = read_access(file)
@@ -107,7 +107,8 @@ def agent(
         heartbeats=os.environ.get("MUBE_API_SERVER", ""),
         heartbeat_s=heartbeat_s_of(os.environ),
         reported=reported_of(os.environ),
-        joined=file if file == data_dir / "kubeconfig" else None,
+        kubeconfig=file,
+        has_joined=file == data_dir / "kubeconfig",
     )
 
     def ready() -> None:

@@ -1,8 +1,9 @@
 """`decube nodes`: how other machines join."""
 
 import asyncio
+from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import App, Parameter
 
@@ -10,7 +11,13 @@ from decube.cli.options import Node, Output
 from decube.cli.orchestrator.access import MOUNT, connect, find_access
 from decube.cli.output import print_line, print_object
 from decube.cli.ttl import ttl_seconds
+from decube.kit.addresses import Address
+from decube.kit.errors import DecubeError
 
+if TYPE_CHECKING:
+    from decube.client.kubernetes.objects import Kubernetes
+
+_SERVERS = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
 app = App(name="nodes", help="Let machines join the cluster.", version_flags=[])
 token_app = App(name="token", help="Tokens with which machines join.")
 app.command(token_app)
@@ -33,7 +40,7 @@ def create(
     """Create a token, and print the command for the new machine.
 
     The machine must be able to reach the Kubernetes API: let the server listen
-    on an address of its network with `orchestrator.address`.
+    on all interfaces with `orchestrator.address=:6443`.
 
     For example:
 
@@ -45,20 +52,21 @@ def create(
     ttl_s = ttl_seconds(ttl)
     access = find_access(node, kubeconfig)
 
-    async def ask() -> dict[str, Any]:
+    to = access.destination
+    # Agents use the API's own port, also if this command goes through the REST port.
+    address = server or (connect(node).address if to.base.endswith(MOUNT) else "")
+
+    async def ask() -> tuple[dict[str, Any], str]:
         api = Kubernetes(access)
         try:
             body = {"node": name, "ttlSeconds": ttl_s}
             found: dict[str, Any] = await api.call("POST", "/decube/v1/node-tokens", body)
-            return found
+            used = Address(to.host, to.port or 443)
+            return found, address or await _address_for_others(api, used)
         finally:
             api.close()
 
-    made = asyncio.run(ask())
-    to = access.destination
-    # Agents use the API's own port, also if this command went through the REST port.
-    is_mounted = to.base.endswith(MOUNT)
-    address = server or (connect(node).address if is_mounted else f"{to.host}:{to.port}")
+    made, address = asyncio.run(ask())
     command = f"decube agent --server {address} --token {made['token']}"
     if output == "table":
         print_line(command)
@@ -66,3 +74,12 @@ def create(
         print_line(made["token"])
     else:
         print_object({**made, "command": command}, output)
+
+
+async def _address_for_others(api: "Kubernetes", used: Address) -> str:
+    """Return the address in use or, in place of loopback, one that a server announces."""
+    if used.is_loopback:
+        with suppress(DecubeError, LookupError, TypeError):
+            found = await api.call("GET", _SERVERS)
+            return str(Address(found["endpoints"][0]["addresses"][0], found["ports"][0]["port"]))
+    return str(used)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import ssl
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -20,7 +20,7 @@ from decube.kit.text_files import read_text
 from decube.kit.yaml_documents import parse_document
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
 _PROGRAMS: Final = ("exec", "auth-provider")
 
@@ -36,6 +36,11 @@ class Access(NamedTuple):
 def read_access(file: Path, context: str = "") -> Access:
     """Return the access of a context, by default the current one. Raises `Invalid`."""
     return _Merged(str(file), [(file, _read(file))]).access(context)
+
+
+def read_client_certificate(file: Path) -> tuple[bytes, bytes]:
+    """Return the current user's certificate and key, empty if there are none. Raises `Invalid`."""
+    return _Merged(str(file), [(file, _read(file))]).client_certificate()
 
 
 def read_listed_access(listed: str) -> Access:
@@ -92,8 +97,17 @@ class _Merged:
         self._contents = contents
 
     def access(self, context: str) -> Access:
-        try:
+        with self._failures():
             return self._access(self._context(context).fields)
+
+    def client_certificate(self) -> tuple[bytes, bytes]:
+        with self._failures():
+            return _client_certificate(self._user(self._context("").fields))
+
+    @contextmanager
+    def _failures(self) -> Iterator[None]:
+        try:
+            yield
         except ssl.SSLError as error:
             raise self._invalid(f"a certificate or key is not valid: {error}") from error
         except OSError as error:
@@ -107,7 +121,7 @@ class _Merged:
 
     def _access(self, context: Mapping[str, Any]) -> Access:
         cluster = self._entry("cluster", context.get("cluster", ""))
-        user = self._entry("user", context["user"]) if context.get("user") else _Entry({}, Path())
+        user = self._user(context)
         for program in _PROGRAMS:
             if user.fields.get(program):
                 raise self._invalid(f"its user needs the program of `{program}`: use kubectl")
@@ -123,6 +137,9 @@ class _Merged:
         if not token and user.fields.get("tokenFile"):
             token = read_text(user.file("tokenFile")).strip()
         return Access(to, token, str(context.get("namespace") or "default"))
+
+    def _user(self, context: Mapping[str, Any]) -> _Entry:
+        return self._entry("user", context["user"]) if context.get("user") else _Entry({}, Path())
 
     def _context(self, name: str) -> _Entry:
         current = (content.get("current-context") for _, content in self._contents)
@@ -147,10 +164,14 @@ def _tls(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
     context = ssl.create_default_context(cadata=authority.decode() if authority else None)
     if cluster.fields.get("insecure-skip-tls-verify"):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    certificate, key = _pem(user, "client-certificate"), _pem(user, "client-key")
+    certificate, key = _client_certificate(user)
     if certificate and key:
         present(context, certificate, key)
     return context
+
+
+def _client_certificate(user: _Entry) -> tuple[bytes, bytes]:
+    return _pem(user, "client-certificate"), _pem(user, "client-key")
 
 
 def _pem(entry: _Entry, field: str) -> bytes:

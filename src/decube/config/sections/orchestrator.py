@@ -6,7 +6,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from decube.config.sections.base import Section, file
+from decube.config import texts
+from decube.config.sections.base import Section, file, text
 from decube.kit.addresses import Address
 from decube.kit.durations import Duration, parse_duration
 
@@ -24,9 +25,17 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
             "root and a container runtime."
         ),
     ] = False
-    address: Annotated[Address, Meta(description="Address of the Kubernetes API.")] = Address(
-        "127.0.0.1", 6443
-    )
+    address: Annotated[
+        Address, Meta(description="Address of the Kubernetes API; `:6443` for all interfaces.")
+    ] = Address("127.0.0.1", 6443)
+    certificate_names: Annotated[
+        tuple[str, ...],
+        text(
+            "More names and addresses in the certificate of the API, such as that of a load "
+            "balancer. Those of this machine and `node.advertise_host` are always there.",
+            texts.read_certificate_name,
+        ),
+    ] = ()
     node_timeout: Annotated[
         Duration,
         Meta(

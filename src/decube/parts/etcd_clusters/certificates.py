@@ -42,8 +42,6 @@ Role = Literal["server", "peer", "client"]
 ROLES: Final[tuple[Role, ...]] = ("server", "peer", "client")
 AUTHORITY_LIFE: Final = timedelta(days=3650)
 LEAF_LIFE: Final = timedelta(days=365)
-# A certificate is renewed when a third of its time is left.
-_RENEWAL_SHARE: Final = 3
 
 
 class CertificateFiles(NamedTuple):
@@ -107,7 +105,7 @@ def renew_certificates(
     *,
     force: bool = False,
 ) -> list[Path]:
-    """Issue the certificates that are missing, expire soon, or lack a host. Returns them.
+    """Issue the certificates that are missing, due for renewal, or lack a host. Returns them.
 
     With `force`, all are issued, for these hosts alone. Otherwise the names of the present ones
     stay. Raises `Invalid` if the CA cannot be used.
@@ -147,10 +145,15 @@ def _issue(
     now: datetime,
     key: CertificateIssuerPrivateKeyTypes | None,
 ) -> Issued:
-    from decube.kit.certificate_authority import LeafRequest, Validity, issue  # noqa: PLC0415
+    from decube.kit.certificate_authority import (  # noqa: PLC0415
+        WRONG_TIME_ZONE,
+        LeafRequest,
+        Validity,
+        issue,
+    )
 
     request = LeafRequest(f"etcd-{role}", hosts, server=role != "client", client=True)
-    return issue(authority, request, Validity(now, LEAF_LIFE), key)
+    return issue(authority, request, Validity(now, LEAF_LIFE, WRONG_TIME_ZONE), key)
 
 
 def _names_in(path: Path) -> Sequence[str]:
@@ -180,11 +183,10 @@ def _is_fit(
     except (OSError, ValueError):
         return False
     facts = facts_of(certificate)
-    life = facts.not_after - facts.not_before
     return (
         belong_together(certificate, key)
         and _is_issued_by(certificate, authority)
-        and facts.left(now) > life / _RENEWAL_SHARE
+        and not facts.is_due(now)
         and set(hosts) <= set(facts.names)
     )
 

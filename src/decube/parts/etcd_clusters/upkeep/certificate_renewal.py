@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.upkeep.state import ClusterState
 
 _LOOK_S: Final = 5.0
-_RENEWAL_S: Final = 12 * 3600.0
+_RENEWAL: Final = timedelta(hours=12)
 _REPORTED: Final = timedelta(days=30)
 _ANSWER_BYTES_MAX: Final = 1 << 16
 _log = structlog.get_logger("decube.cluster")
@@ -41,7 +41,7 @@ class CertificateRenewal:
         self._authority = authority
         self._clock = clock
         self._seen: tuple[int, ...] = ()
-        self._renewed_s = 0.0
+        self._renewed_at = clock.now()
         self.problem = ""
 
     async def prepare(self) -> None:
@@ -60,10 +60,10 @@ class CertificateRenewal:
             )
 
     async def run(self) -> None:
-        """Renew when files have changed, and twice a day, until cancelled."""
+        """Renew when files change, when the clock jumps, and twice a day, until cancelled."""
         while self._authority is not None:
             await self._clock.sleep(_LOOK_S)
-            is_due = self._clock.monotonic_s() - self._renewed_s > _RENEWAL_S
+            is_due = not timedelta(0) <= self._clock.now() - self._renewed_at <= _RENEWAL
             if is_due or self._signature(self._authority) != self._seen:
                 await self._renew(self._authority)
 
@@ -75,7 +75,7 @@ class CertificateRenewal:
         return [path for path in self._files(authority) if not path.exists()]
 
     async def _renew(self, authority: AuthorityOptions) -> None:
-        problem = ""
+        problem, self._renewed_at = "", self._clock.now()
         # Before the work: files that change during it are looked at again.
         self._seen = self._signature(authority)
         if authority.key is not None:
@@ -89,7 +89,6 @@ class CertificateRenewal:
         if problem and problem != self.problem:
             _log.error("the certificates need attention", problem=problem)
         self.problem = problem
-        self._renewed_s = self._clock.monotonic_s()
 
     async def _issue(self, request: Request) -> str:
         """Let a process of its own issue certificates. Returns its problem."""

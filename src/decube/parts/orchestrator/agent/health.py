@@ -2,6 +2,7 @@
 
 GET /healthz    {"status": "ok"}
 GET /status     the node, its runtime, and the server
+GET /metrics    for Prometheus
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from decube.kit.durations import parse_duration
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from decube.kit.clock import Clock
 
@@ -53,14 +54,16 @@ def reported_of(variables: Mapping[str, str]) -> dict[str, str | int]:
     return found
 
 
-async def serve_health(address: tuple[str, int], status: dict[str, Any]) -> None:
+async def serve_health(
+    address: tuple[str, int], status: dict[str, Any], metrics: Callable[[], str]
+) -> None:
     """Answer until cancelled. Without the port, the agent works all the same."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, TimeoutError, asyncio.IncompleteReadError, ValueError):
             async with asyncio.timeout(_HEAD_S_MAX):
                 head = await reader.readuntil(b"\r\n\r\n")
-                writer.write(answer_to(head, status))
+                writer.write(answer_to(head, status, metrics))
                 await writer.drain()
         writer.close()
 
@@ -73,17 +76,19 @@ async def serve_health(address: tuple[str, int], status: dict[str, Any]) -> None
         await server.serve_forever()
 
 
-def answer_to(head: bytes, status: dict[str, Any]) -> bytes:
+def answer_to(head: bytes, status: dict[str, Any], metrics: Callable[[], str]) -> bytes:
     """Return the response to a request."""
-    method, path = (*head.split(b"\r\n", 1)[0].split(b" "), b"", b"")[:2]
-    found = {b"/healthz": {"status": "ok"}, b"/status": status}.get(path.partition(b"?")[0])
-    line, body = "200 OK", found
-    if found is None:
+    method, target = (*head.split(b"\r\n", 1)[0].split(b" "), b"", b"")[:2]
+    pages = {b"/healthz": {"status": "ok"}, b"/status": status, b"/metrics": metrics()}
+    line, body = "200 OK", pages.get(target.partition(b"?")[0])
+    if body is None:
         line, body = "404 Not Found", {"error": "not found"}
     elif method not in (b"GET", b"HEAD"):
         line, body = "405 Method Not Allowed", {"error": "only GET is possible"}
-    content = msgspec.json.encode(body)
-    fields = f"content-type: application/json\r\ncontent-length: {len(content)}\r\n"
+    media_type, content = "application/json", msgspec.json.encode(body)
+    if isinstance(body, str):
+        media_type, content = "text/plain; version=0.0.4", body.encode()
+    fields = f"content-type: {media_type}\r\ncontent-length: {len(content)}\r\n"
     text = f"HTTP/1.1 {line}\r\n{fields}connection: close\r\n\r\n".encode()
     return text if method == b"HEAD" else text + content
 

@@ -1,39 +1,43 @@
-"""Joins a cluster with a token, and renews the certificate that the agent gets for it."""
+"""Joins a cluster with a token, and gets the certificates of a node."""
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import hashlib
 import ssl
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
-import structlog
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from decube.client.http_client import HttpClient, Request
-from decube.client.kubernetes.kubeconfig import Access, present
+from decube.client.kubernetes.kubeconfig import Access, read_client_certificate
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.client.kubernetes.objects import Kubernetes
 from decube.client.rest import RestClient
+from decube.kit.addresses import Address
 from decube.kit.certificate_authority import Issued, key_pem
-from decube.kit.certificates import fingerprint_of, read_certificates
+from decube.kit.certificates import facts_of, fingerprint_of, read_certificates, read_private_key
 from decube.kit.durable_files import replace_file
-from decube.kit.errors import DecubeError, Denied, Invalid
+from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, system_reason
 
 if TYPE_CHECKING:
+    from datetime import datetime
     from pathlib import Path
 
-    from decube.kit.clock import Clock
+    from decube.client.rest import Destination
 
 _AUTHORITY: Final = "/decube/v1/authority"
 _CERTIFICATES: Final = "/decube/v1/node-certificates"
 _PARTS, _TIMEOUT_S, _PORT = 3, 30.0, 6443
-_CHECK_S: Final = 3600.0
-_log = structlog.get_logger("decube.agent")
+REJOIN: Final = (
+    "create a token with `decube nodes token create`, and start the agent with it: "
+    "the node keeps its pods and volumes"
+)
 
 
 class _Key(NamedTuple):
@@ -43,22 +47,58 @@ class _Key(NamedTuple):
     request: str
 
 
-def _new_key() -> _Key:
-    key = ec.generate_private_key(ec.SECP256R1())
+class _Membership(NamedTuple):
+    """What the kubeconfig of a node that has joined contains."""
+
+    server: str
+    authority: bytes
+    client: Issued
+
+
+def _key_with_request(private: bytes = b"") -> _Key:
+    """Return an existing key, or else a new one."""
+    key = read_private_key(private) if private else None
+    if not isinstance(key, ec.EllipticCurvePrivateKey):
+        key = ec.generate_private_key(ec.SECP256R1())
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     request = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
     return _Key(key_pem(key), request.decode())
 
 
-async def join(server: str, token: str, name: str, file: Path) -> None:
-    """Get a certificate for a new node, and write the file with it. Raises `DecubeError`."""
+async def join(server: str, token: str, name: str, file: Path, now: datetime) -> None:
+    """Get a certificate for a node and write the file with it, unless the file has a valid one.
+
+    So the token can stay in the command of a service after it has expired. Raises `DecubeError`.
+    """
     digest = token.rpartition(".")[2]
     if token.count(".") != _PARTS - 1 or len(digest) != len(hashlib.sha256().hexdigest()):
         raise Invalid("this is not the token of a node", hint="decube nodes token create")
-    if "://" not in server:
-        server = f"https://{server}"
-    to = RestClient(server, _TIMEOUT_S).destination
+    earlier = _read_membership(file) if await asyncio.to_thread(file.exists) else None
+    previous = earlier.client if earlier and _digest_of(earlier.authority) == digest else None
+    if previous and facts_of(read_certificates(previous.certificate)[0]).is_valid(now):
+        return
+    server = server or (earlier.server if earlier else "")
+    if not server:
+        raise Invalid("--token needs the server: add --server HOST:6443", field="server")
+    to = RestClient(server if "://" in server else f"https://{server}", _TIMEOUT_S).destination
     to = to._replace(port=to.port or _PORT)
+    if earlier and not previous and earlier.server != f"https://{_address_of(to)}":
+        raise Conflict(
+            f"this machine is a node of another cluster, at {earlier.server}",
+            hint="leave out --token, or leave that cluster with `decube agent reset`",
+        )
+    authority = await _fetch_authority(to, digest)
+    trusted = ssl.create_default_context(cadata=authority.decode())
+    access = Access(to._replace(context=trusted), token, "")
+    await _request_certificate(access, authority, name, file, previous)
+
+
+async def renew(access: Access, name: str, file: Path) -> None:
+    """Replace the certificate in the file, for which it is the proof. Raises `DecubeError`."""
+    await _request_certificate(access, _read_membership(file).authority, name, file, None)
+
+
+async def _fetch_authority(to: Destination, digest: str) -> bytes:
     # The token says which certificate to trust, so this first answer may come from anybody.
     anybody = ssl.create_default_context()
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
@@ -68,19 +108,36 @@ async def join(server: str, token: str, name: str, file: Path) -> None:
     authority = answer.body
     if _digest_of(authority) != digest:
         raise Denied(
-            f"{server} is not the server that created this token",
+            f"{to.address} is not the server that created this token",
             hint="check the address, or create a new token with `decube nodes token create`",
         )
-    trusted = ssl.create_default_context(cadata=authority.decode())
-    api = Kubernetes(Access(to._replace(context=trusted), token, ""))
-    key = _new_key()
+    return authority
+
+
+async def _request_certificate(
+    access: Access, authority: bytes, name: str, file: Path, previous: Issued | None
+) -> None:
+    """Write a kubeconfig with a new certificate. The key of a `previous` one proves the name."""
+    key = _key_with_request(previous.private_key if previous else b"")
+    body = {"node": name, "request": key.request}
+    if previous:
+        body["previous"] = previous.certificate.decode()
+    api = Kubernetes(access)
     try:
-        made = await api.call("POST", _CERTIFICATES, {"node": name, "request": key.request})
+        made = await api.call("POST", _CERTIFICATES, body)
     finally:
         api.close()
     client = Issued(made["certificate"].encode(), key.private)
-    file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    replace_file(file, kubeconfig(f"{to.host}:{to.port}", authority, client, user=name))
+    content = kubeconfig(_address_of(access.destination), authority, client, user=name)
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        replace_file(file, content)
+    except OSError as error:
+        raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
+
+
+def _address_of(to: Destination) -> str:
+    return str(Address(to.host, to.port or _PORT))
 
 
 def _digest_of(authority: bytes) -> str:
@@ -91,50 +148,12 @@ def _digest_of(authority: bytes) -> str:
     return fingerprint_of(found)
 
 
-class Renewal:
-    """Renews the certificate in a file after two thirds of its time."""
-
-    def __init__(self, access: Access, name: str, file: Path, clock: Clock) -> None:
-        self._access = access
-        self._name = name
-        self._file = file
-        self._clock = clock
-
-    async def run(self) -> None:
-        """Look each hour until cancelled."""
-        while True:
-            try:
-                await self.renew_if_due()
-            except DecubeError as error:
-                _log.warning("the certificate cannot be renewed", error=error.message)
-            await self._clock.sleep(_CHECK_S)
-
-    async def renew_if_due(self) -> bool:
-        """Renew the certificate if it is time. Connections from now on use the new one."""
-        authority, certificate = _pems(self._file)
-        (old,) = read_certificates(certificate)
-        valid = old.not_valid_after_utc - old.not_valid_before_utc
-        if self._clock.now() < old.not_valid_before_utc + valid * 2 / 3:
-            return False
-        key = _new_key()
-        body = {"node": self._name, "request": key.request}
-        api = Kubernetes(self._access)
-        try:
-            made = await api.call("POST", _CERTIFICATES, body)
-        finally:
-            api.close()
-        client, to = Issued(made["certificate"].encode(), key.private), self._access.destination
-        content = kubeconfig(f"{to.host}:{to.port}", authority, client, user=self._name)
-        replace_file(self._file, content)
-        if to.context is not None:
-            present(to.context, *client)
-        return True
-
-
-def _pems(file: Path) -> tuple[bytes, bytes]:
-    """Return the authority and the client's certificate in a file that `join` wrote."""
-    found = msgspec.json.decode(file.read_bytes())
-    cluster, user = found["clusters"][0]["cluster"], found["users"][0]["user"]
-    names = (cluster["certificate-authority-data"], user["client-certificate-data"])
-    authority, certificate = map(base64.b64decode, names)
-    return authority, certificate
+def _read_membership(file: Path) -> _Membership:
+    """Read a file that `join` wrote. Raises `Invalid`."""
+    try:
+        found = msgspec.json.decode(file.read_bytes())
+        cluster = found["clusters"][0]["cluster"]
+        authority = base64.b64decode(cluster["certificate-authority-data"])
+        return _Membership(cluster["server"], authority, Issued(*read_client_certificate(file)))
+    except (OSError, ValueError, LookupError, TypeError) as error:
+        raise Invalid(f"{file} is not the kubeconfig of a node: remove it to join again") from error

@@ -8,7 +8,7 @@ import msgspec
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """How an agent runs. `joined` is the file with its own certificate, if it has one.
+    """How an agent runs. If it `has_joined`, the certificate in `kubeconfig` is its own.
 
     `heartbeats` is a server with Mube's interface that wants to know this node. `reported`
     replaces fields of what that interface says about the node.
@@ -23,7 +23,8 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     kubelet: Path
     static_pods: Path
     unsafe_sysctls: tuple[str, ...]
-    joined: Path | None
+    kubeconfig: Path
+    has_joined: bool
     health: tuple[str, int]
     heartbeats: str
     heartbeat_s: float

@@ -15,16 +15,16 @@ from decube.client.kubernetes.sharing import SharedFollower
 from decube.containers.client import ContainerRuntime
 from decube.containers.own_containerd import OwnContainerd
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Unavailable
+from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.imports import import_dnspython
 from decube.kit.memory import settle, share_one_heap
 from decube.kit.reserved_directories import reserved
 from decube.kit.supervision import run_supervised
 from decube.kit.until_signal import run_until_signal
 from decube.parts.orchestrator.agent.cleaning import Cleaning
+from decube.parts.orchestrator.agent.credentials import Credentials
 from decube.parts.orchestrator.agent.csi.running import Csi
 from decube.parts.orchestrator.agent.health import send_heartbeats, serve_health
-from decube.parts.orchestrator.agent.joining import Renewal
 from decube.parts.orchestrator.agent.machine import PODS_MAX, Machine
 from decube.parts.orchestrator.agent.network.policies import Policies
 from decube.parts.orchestrator.agent.network.running import Network
@@ -51,7 +51,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.client.kubernetes.kubeconfig import Access
-    from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.options import Options
 
     Work = Callable[[], Awaitable[None]]
@@ -113,7 +112,10 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         api, runtime, machine, nodes, clock, problems=problems, events=node.events
     )
     pods = Pods(api, node, Admission(options.unsafe_sysctls, registration.allocatable))
-    await _register(registration, manifests)
+    credentials = Credentials(
+        access, options.kubeconfig, clock, node=options.name if options.has_joined else ""
+    )
+    await _register(registration, manifests, credentials)
     cleaning = Cleaning(runtime, facts, clock)
     network = Network(api, options, problems, clock)
     about = _about(options, version, access)
@@ -131,12 +133,15 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         "usage": partial(report_usage, api, runtime, options.name, clock),
         "cleaning": cleaning.run,
         "streams": Tasks(servers, node).run,
-        "health": partial(serve_health, options.health, about),
+        "health": partial(serve_health, options.health, about, credentials.metrics),
+        "certificate": credentials.run,
         "network": partial(network.run, servers.places, nodes, objects, policies),
     }
     if containerd.is_own():
         work["containerd"] = partial(containerd.keep, clock)
-    work |= _work_for_servers(options, about, access, clock)
+    if options.heartbeats:
+        beat = partial(send_heartbeats, options.heartbeats, about, options.heartbeat_s, clock)
+        work["heartbeats"] = beat
     try:
         await _run_together(work)
     finally:
@@ -145,27 +150,17 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         api.close()
 
 
-def _work_for_servers(
-    options: Options, about: dict[str, Any], access: Access, clock: Clock
-) -> dict[str, Work]:
-    """Return the tasks that only some agents have."""
-    work: dict[str, Work] = {}
-    if options.heartbeats:
-        beat = partial(send_heartbeats, options.heartbeats, about, options.heartbeat_s, clock)
-        work["heartbeats"] = beat
-    if options.joined is not None:
-        work["certificate"] = Renewal(access, options.name, options.joined, clock).run
-    return work
-
-
-async def _register(registration: Registration, manifests: Manifests) -> None:
+async def _register(
+    registration: Registration, manifests: Manifests, credentials: Credentials
+) -> None:
     """Register the node, later if it has static pods and no server. Raises `DecubeError`."""
     try:
         await registration.register()
-    except Unavailable:
+    except (Unavailable, Unauthenticated) as error:
+        cause = credentials.explain(error)
         if not manifests.read():
-            raise
-        _log.warning("only static pods run until the server answers")
+            raise cause from None
+        _log.warning("only static pods run until the server answers", error=cause.message)
 
 
 async def _run_together(work: Mapping[str, Work]) -> None:

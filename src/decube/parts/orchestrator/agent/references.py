@@ -11,6 +11,7 @@ from decube.parts.orchestrator.resources.provisioning import belongs_to
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
+    from datetime import datetime
 
     from decube.client.kubernetes.objects import Kubernetes
     from decube.client.kubernetes.sharing import SharedFollower
@@ -64,7 +65,7 @@ class References:
         """What the node has for pods."""
         self._api = api
         self._clock = clock
-        self._tokens: dict[tuple[str, str], tuple[Token, float]] = {}
+        self._tokens: dict[tuple[str, str], tuple[Token, datetime]] = {}
         self._services = services
 
     async def source(self, kind: str, place: tuple[str, str], *, is_optional: bool) -> Object:
@@ -84,8 +85,10 @@ class References:
         """Return a token of a pod's service account, a new one after most of its time."""
         metadata = pod["metadata"]
         place = (metadata["uid"], audience)
-        token, renewed_s = self._tokens.get(place, (None, 0.0))
-        if token is not None and self._clock.monotonic_s() < renewed_s:
+        now = self._clock.now()
+        token, issued_at = self._tokens.get(place, (None, now))
+        # By the wall clock, like the token's own times: a jump in either direction renews it.
+        if token is not None and 0 <= (now - issued_at).total_seconds() < _RENEWED * seconds:
             return token
         name = pod["spec"].get("serviceAccountName", "default")
         about = {
@@ -102,7 +105,7 @@ class References:
         token = Token(made["status"]["token"], made["status"]["expirationTimestamp"])
         if len(self._tokens) >= _TOKENS_MAX:
             self._tokens.clear()
-        self._tokens[place] = (token, self._clock.monotonic_s() + _RENEWED * seconds)
+        self._tokens[place] = (token, now)
         return token
 
     async def claimed(self, namespace: str, claim: str) -> Claimed:

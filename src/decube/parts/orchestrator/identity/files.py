@@ -1,6 +1,6 @@
 """The files by which the server and its administrator identify themselves.
 
-    kubernetes/ca.crt         the authority that follows from the identity secret
+    kubernetes/ca.crt         the authority, which follows from the identity secret
     kubernetes/server.*       the certificate of the API
     kubernetes/kubeconfig     an administrator's access, for the owner of the directory
 
@@ -16,7 +16,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.access.users import ADMINISTRATORS
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.config.listener_tls import ListenerTls, NamedFile
-from decube.kit.certificate_authority import LeafRequest, Validity, derive_authority, issue
+from decube.kit.certificate_authority import (
+    WRONG_TIME_ZONE,
+    LeafRequest,
+    Validity,
+    derive_authority,
+    issue,
+)
+from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.durable_files import replace_file
 
 if TYPE_CHECKING:
@@ -25,10 +32,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.kit.certificate_authority import Issued
+    from decube.kit.certificates import CertificateFacts
 
 DIRECTORY: Final = "kubernetes"
 
 _AUTHORITY: Final = "DeCube Kubernetes"
+_ADMINISTRATOR: Final = "decube-admin"
 _VALID: Final = timedelta(days=365)
 
 
@@ -40,28 +49,27 @@ class Identity(NamedTuple):
 
 
 class IdentityFiles:
-    """The files of one server, in its data directory."""
+    """The files of one server, in its data directory. Writing them raises `OSError`."""
 
-    def __init__(self, data_directory: Path, secret: str, now: datetime) -> None:
+    def __init__(self, data_directory: Path, secret: str) -> None:
         """Create their directory. `secret` is the identity secret of the cluster."""
         self._directory = data_directory / DIRECTORY
-        self._now = now
         self._directory.mkdir(mode=0o700, exist_ok=True)
         self.secret = secret
+        self.kubeconfig = self._directory / "kubeconfig"
 
     def identity(self) -> Identity:
         """Return what other servers with the same secret have, too."""
         return Identity(self.secret, derive(self.secret).certificate.decode())
 
-    def tls(self, hosts: Sequence[str]) -> ListenerTls:
-        """Return the TLS of the API for these names and addresses.
+    def write_tls(self, hosts: Sequence[str], now: datetime) -> ListenerTls:
+        """Issue the certificate of the API for these names and addresses.
 
         Clients can have a certificate of the authority.
         """
         replace_file(self._directory / "ca.crt", derive(self.secret).certificate, mode=0o644)
-        request = LeafRequest("kube-apiserver", hosts, server=True, client=True)
         certificate, key = (self._directory / f"server.{suffix}" for suffix in ("crt", "key"))
-        made = self._issue(request)
+        made = self._issue(LeafRequest("kube-apiserver", hosts, server=True, client=True), now)
         replace_file(key, made.private_key)
         replace_file(certificate, made.certificate, mode=0o644)
         return ListenerTls(
@@ -71,19 +79,17 @@ class IdentityFiles:
             client_auth="request",
         )
 
-    def write_kubeconfig(self, address: str) -> Path:
-        """Write the access of an administrator, and return the file."""
+    def write_kubeconfig(self, address: str, now: datetime) -> CertificateFacts:
+        """Write the access of an administrator, and return its certificate."""
         request = LeafRequest(
-            "decube-admin", (), server=False, client=True, groups=(ADMINISTRATORS,)
+            _ADMINISTRATOR, (), server=False, client=True, groups=(ADMINISTRATORS,)
         )
-        path = self._directory / "kubeconfig"
-        trusted = derive(self.secret).certificate
-        content = kubeconfig(address, trusted, self._issue(request), user="decube-admin")
-        replace_file(path, content)
-        return path
+        made, trusted = self._issue(request, now), derive(self.secret).certificate
+        replace_file(self.kubeconfig, kubeconfig(address, trusted, made, user=_ADMINISTRATOR))
+        return facts_of(read_certificates(made.certificate)[0])
 
-    def _issue(self, request: LeafRequest) -> Issued:
-        return issue(derive(self.secret).signer(), request, Validity(self._now, _VALID))
+    def _issue(self, request: LeafRequest, now: datetime) -> Issued:
+        return issue(derive(self.secret).signer(), request, Validity(now, _VALID, WRONG_TIME_ZONE))
 
 
 @cache

@@ -68,8 +68,11 @@ class JoinTokens:
         await self._resources.create(_SECRETS, item, WriteOptions())
         return {"token": f"{token_id}.{secret}.{self._digest}", "expires": ends, "node": node}
 
-    async def check(self, token: str, node: str) -> None:
-        """Refuse a token that is not valid for a new node of this name. Raises `Refused`."""
+    async def check(self, token: str, node: str, *, is_rejoining: bool = False) -> None:
+        """Refuse a token that is not valid for a new node of this name. Raises `Refused`.
+
+        The name may be in use only if the machine has proved to be that node.
+        """
         token_id, _, rest = token.partition(".")
         secret, _, _ = rest.partition(".")
         found = await self._known.get(_SECRETS, _NAMESPACE, f"{_START}{token_id}")
@@ -81,7 +84,7 @@ class JoinTokens:
             raise Refused("Unauthorized", text)
         if stored.node not in ("", node):
             raise Refused("Forbidden", f'the token is only for a node named "{stored.node}"')
-        if await self._known.get(_NODES, "", node) is not None:
+        if not is_rejoining and await self._known.get(_NODES, "", node) is not None:
             text = f'node "{node}" exists: delete it first, or give this machine another name'
             raise Refused("AlreadyExists", text)
 

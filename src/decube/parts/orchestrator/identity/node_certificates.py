@@ -6,10 +6,12 @@ from datetime import timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
+from cryptography.x509.oid import NameOID
 
-from decube.kit.certificate_authority import LeafRequest, Validity, certify
-from decube.kit.certificates import fingerprint_of, read_request
+from decube.kit.certificate_authority import WRONG_TIME_ZONE, LeafRequest, Validity, certify
+from decube.kit.certificates import fingerprint_of, read_certificates, read_request
 from decube.parts.orchestrator.identity.files import derive
 from decube.parts.orchestrator.resources.errors import bad_request
 
@@ -56,7 +58,20 @@ class NodeCertificates:
         except ValueError as error:
             raise bad_request(str(error)) from error
         wanted = LeafRequest(f"{NODE_PREFIX}{node}", (), server=False, client=True, groups=(NODES,))
-        return certify(self._authority, wanted, Validity(now, _VALID), found.public_key()).decode()
+        validity = Validity(now, _VALID, WRONG_TIME_ZONE)
+        return certify(self._authority, wanted, validity, found.public_key()).decode()
+
+    def is_same_node(self, node: str, request: str, previous: str) -> bool:
+        """Return whether a request was signed with the key of an earlier certificate of a node."""
+        try:
+            certificate = read_certificates(previous.encode())[0]
+            certificate.verify_directly_issued_by(self._authority.certificate)
+            key = read_request(request.encode()).public_key()
+        except (InvalidSignature, ValueError, TypeError):
+            return False
+        names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        is_node = [name.value for name in names] == [f"{NODE_PREFIX}{node}"]
+        return is_node and key == certificate.public_key()
 
     @cached_property
     def _authority(self) -> Authority:

@@ -38,6 +38,8 @@ class _TokenRequest(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
 class _CertificateRequest(msgspec.Struct, forbid_unknown_fields=True):
     node: str
     request: str
+    previous: str = ""
+    """The expired certificate of a node that rejoins. Its key has signed the request."""
 
 
 class Joining:
@@ -81,7 +83,8 @@ class Joining:
         request.object_name = wanted.node
         scheme, _, token = request.header(b"authorization").partition(" ")
         if scheme.lower() == "bearer":
-            await self._tokens.check(token.strip(), wanted.node)
+            is_same = self._certificates.is_same_node(wanted.node, wanted.request, wanted.previous)
+            await self._tokens.check(token.strip(), wanted.node, is_rejoining=is_same)
             request.user = holder_of(token.strip())
         else:
             user = await self._access.user_of(request)

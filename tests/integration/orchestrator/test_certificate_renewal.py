@@ -1,0 +1,180 @@
+"""The certificates of the Kubernetes API stay valid, whatever the clock does."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+import ssl
+import subprocess
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+import httpx2
+import pytest
+from tests.support.cli import Cli
+from tests.support.loopback_only import LoopbackOnly
+from tests.support.orchestrator import Orchestrator
+from tests.support.tools import require
+from tests.support.waiting import wait_until
+
+from decube.client.kubernetes.kubeconfig import read_access, read_client_certificate
+from decube.client.kubernetes.objects import Kubernetes
+from decube.kit.certificates import facts_of, read_certificates
+from decube.kit.clock import SystemClock
+from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
+from decube.parts.orchestrator.agent.credentials import Credentials
+from decube.parts.orchestrator.agent.joining import join
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from decube.client.kubernetes.kubeconfig import Access
+
+CLOCK = SystemClock()
+ADDRESS = "172.30.0.1"
+
+
+class ShiftedServer(Orchestrator):
+    """A server whose wall clock a test sets."""
+
+    def __init__(self, directory: Path, offset: str) -> None:
+        self._offset = directory / "offset"
+        self.shift(offset)
+        super().__init__(
+            directory,
+            LD_PRELOAD=str(require("libfaketime")),
+            FAKETIME_TIMESTAMP_FILE=str(self._offset),
+            FAKETIME_CACHE_DURATION="1",
+            FAKETIME_DONT_FAKE_MONOTONIC="1",
+            NO_FAKE_STAT="1",
+        )
+
+    def shift(self, offset: str) -> None:
+        self._offset.write_text(f"{offset}\n")
+
+    def wait_until_valid(self) -> None:
+        wait_until(lambda: is_accepted(self.kubeconfig), "the certificates are renewed")
+
+
+def call(access: Access, method: str, path: str, body: object = None) -> dict[str, str]:
+    async def send() -> dict[str, str]:
+        api = Kubernetes(access)
+        try:
+            return await api.call(method, path, body)
+        finally:
+            api.close()
+
+    return asyncio.run(send())
+
+
+def is_accepted(kubeconfig: Path) -> bool:
+    try:
+        call(read_access(kubeconfig), "GET", "/version")
+    except DecubeError:
+        return False
+    return True
+
+
+def new_token(server: Orchestrator) -> str:
+    return call(read_access(server.kubeconfig), "POST", "/decube/v1/node-tokens", {})["token"]
+
+
+def joined(server: Orchestrator, token: str, file: Path, *, days_later: int = 0) -> bytes:
+    """Join as the node `one`, and return its certificate."""
+    now = CLOCK.now() + timedelta(days=days_later)
+    asyncio.run(join(server.kubernetes_address, token, "one", file, now))
+    return read_client_certificate(file)[0]
+
+
+@pytest.mark.parametrize("offset", ["-400d", "+30d"])
+def test_certificates_are_renewed_after_the_clock_is_corrected(tmp_path: Path, offset: str) -> None:
+    """They were issued once: after a year, or a boot with a wrong clock, nobody could connect."""
+    with ShiftedServer(tmp_path, offset) as server:
+        server.ensure_started()
+        assert not is_accepted(server.kubeconfig)
+        # As the server's own agent does, a client has read the old file.
+        access = read_access(server.kubeconfig)
+        credentials = Credentials(access, server.kubeconfig, CLOCK)
+        assert "this machine's clock says" in credentials.explain(Unavailable("TLS")).message
+        server.shift("+0")
+        server.wait_until_valid()
+        credentials.reload()
+        assert call(access, "GET", "/api/v1/namespaces/default")["kind"] == "Namespace"
+        metrics = httpx2.get(f"http://{server.rest_address}/metrics").text
+    for series in ('{listener="kubernetes"} ', '{role="administrator"} '):
+        expiry_s = float(metrics.split(f"not_after_timestamp_seconds{series}")[1].split()[0])
+        assert round((expiry_s - CLOCK.now().timestamp()) / 86400) == 365
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
+    """Return a server that listens on all interfaces of a machine without a default route."""
+    network = LoopbackOnly()
+    with network.entered():
+        subprocess.run([require("ip"), "address", "add", ADDRESS, "dev", "lo"], check=True)
+        names = {"DECUBE_ORCHESTRATOR_CERTIFICATE_NAMES": "API.example.com,*.lb.example.com"}
+        with Orchestrator(tmp_path_factory.mktemp("server"), host="", **names) as running:
+            running.ensure_started()
+            running.kubernetes_address = ADDRESS + running.kubernetes_address
+            yield running
+    network.close()
+
+
+def has_name(server: Orchestrator, name: str) -> bool:
+    context = ssl.create_default_context(cafile=server.kubeconfig.with_name("ca.crt"))
+    port = int(server.kubernetes_address.rpartition(":")[2])
+    try:
+        with socket.create_connection((ADDRESS, port)) as plain:
+            context.wrap_socket(plain, server_hostname=name).close()
+    except ssl.SSLCertVerificationError:
+        return False
+    return True
+
+
+def test_the_api_can_listen_on_all_interfaces(server: Orchestrator) -> None:
+    """The kubeconfig led to 0.0.0.0, which the certificate did not have."""
+    assert "default" in server.kubectl("get", "namespaces")
+    for name in (ADDRESS, socket.gethostname(), "api.example.com", "a.lb.example.com"):
+        assert has_name(server, name), name
+    create = ("nodes", "token", "create", "--kubeconfig", str(server.kubeconfig))
+    expected = f"--server {server.kubernetes_address} "
+    wait_until(lambda: expected in Cli({})(*create).stdout, "the command has the address")
+
+
+def test_a_new_address_of_the_machine_is_added(server: Orchestrator) -> None:
+    assert not has_name(server, "172.30.0.2")
+    subprocess.run(["ip", "address", "add", "172.30.0.2", "dev", "lo"], check=True)
+    wait_until(lambda: has_name(server, "172.30.0.2"), "the certificate has the address")
+
+
+def test_a_node_with_an_expired_certificate_rejoins(server: Orchestrator, tmp_path: Path) -> None:
+    """The agent ignored the new token, and the server rejected the name of an existing node."""
+    file, token = tmp_path / "kubeconfig", new_token(server)
+    first = joined(server, token, file)
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "one"}}
+    server.kubectl("create", "-f", "-", given=json.dumps(node))
+    assert joined(server, token, file) == first
+    second = joined(server, token, file, days_later=100)
+    assert second != first
+    assert facts_of(read_certificates(second)[0]).subject.count("system:node:one") == 1
+    assert is_accepted(file)
+
+    # The certificate alone, which is not secret, does not prove to be that node.
+    with pytest.raises(AlreadyExists):
+        joined(server, token, tmp_path / "another machine")
+    other = tmp_path / "other"
+    asyncio.run(join(server.kubernetes_address, token, "two", other, CLOCK.now()))
+    with pytest.raises(AlreadyExists):
+        joined(server, token, other, days_later=100)
+    stolen = json.loads(other.read_text())
+    own = json.loads(file.read_text())["users"][0]["user"]
+    stolen["users"][0]["user"]["client-certificate-data"] = own["client-certificate-data"]
+    other.write_text(json.dumps(stolen))
+    with pytest.raises(AlreadyExists):
+        joined(server, token, other, days_later=100)
+
+    foreign = f"{token.rpartition('.')[0]}.{'0' * 64}"
+    with pytest.raises(Conflict, match="a node of another cluster"):
+        asyncio.run(join("127.0.0.1:1", foreign, "one", file, CLOCK.now()))
