@@ -78,6 +78,9 @@ class StaticNode:
     def stopped(self) -> str:
         return ""
 
+    def degraded(self) -> str:
+        return ""
+
     def alarm(self) -> str:
         return ""
 

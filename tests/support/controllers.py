@@ -13,7 +13,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_entries import Entries, Entry
-from decube.parts.orchestrator.controllers.all import planners, run_controllers
+from decube.parts.orchestrator.controllers.all import controllers, planners
 from decube.parts.orchestrator.controllers.world import PODS, World
 from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.feeds import INDEXES
@@ -23,6 +23,7 @@ from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOpti
 from decube.parts.orchestrator.resources.rows import encode
 from decube.parts.orchestrator.resources.selection import View, view_of
 from decube.parts.orchestrator.resources.service import Resources
+from decube.reconcile.supervisor import Supervisor
 from decube.store.types import KeyValue, Revision
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ class Cluster:
     def __init__(self, resources: Resources, feeds: Feeds) -> None:
         self.resources = resources
         self.feeds = feeds
+        self.supervisor = Supervisor(SystemClock())
         self.status: Callable[[Object], Object | None] = running
         """Returns the status that a pod gets; None if it stays as it is."""
         self.start: Callable[[], asyncio.Task[None]]
@@ -158,7 +160,8 @@ async def cluster(
             own = Feeds(store)
             async with asyncio.TaskGroup() as group:
                 group.create_task(own.run(), name="feeds-of-controllers")
-                group.create_task(run_controllers(resources, own, SystemClock()), name="control")
+                started = controllers(resources, own, SystemClock(), planners(own, ""))
+                group.create_task(found.supervisor.run(started), name="control")
 
         async with asyncio.TaskGroup() as group:
             found.start = lambda: group.create_task(control(), name="controllers")
@@ -172,12 +175,17 @@ async def cluster(
                 for kind in (planner.kind, *planner.uses):
                     await feeds.of(kind).cache.wait_until_loaded()
             yield found
+            assert not found.supervisor.problems()
             for task in (*tasks, found.controllers):
                 task.cancel()
 
 
 class _Objects(Entries[View]):
     """Objects as a cache has them."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.unreadable: dict[bytes, str] = {}
 
     def entries(self) -> Iterator[Entry[View]]:
         return iter(self)

@@ -33,7 +33,8 @@ def status(
 ) -> int:
     """Show the health of a server. Exit code 0 if it is healthy, else 7.
 
-    A server is unhealthy if its store stopped writing or has the alarm NOSPACE.
+    A server is unhealthy if its store stopped writing or has the alarm NOSPACE,
+    and while its orchestrator has unreadable objects or failing controllers.
 
     For example:
 

@@ -137,6 +137,7 @@ async def open_application(
     if settings.orchestrator.enabled:
         orchestrator = await _orchestrator(facts, common)
         orchestrator.part.api.metrics.add_to(metrics)
+        metrics.register(orchestrator.part.health)
         parts += (orchestrator.part, orchestrator.connection_details)
     if settings.api.rest.enabled:
         web_sessions = WebSessions(SystemClock(), RandomIds())
@@ -150,8 +151,9 @@ async def open_application(
     tasks = [task for part in parts for task in part.tasks()]
     tasks += _tasks(facts, certificates, orchestrator, metrics)
     if settings.store.backend != "embedded":
-        work = () if orchestrator is None else (orchestrator.leader_work,)
+        work = () if orchestrator is None else (orchestrator.lead_on_shared_store,)
         tasks.append(_leadership(settings, facts, store, work))
+        tasks += () if orchestrator is None else orchestrator.shared_store_tasks(store)
     elif orchestrator is not None:
         tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
     tasks.append(Task("health", HealthSocket(data_directory, facts).run))

@@ -84,8 +84,10 @@ class NodeFacts:
         shared = settings.store.backend != "embedded"
         self.leadership: LeadershipSource = NoLeaderYet() if shared else SoleLeader(self)
         self.replication: ReplicationSource | None = None
-        # None on the backend `etcd`, whose endpoints report their own health.
+        # None on the backend `etcd` without the orchestrator: its endpoints report their health.
         self.health: HealthSource | None = None
+        # Each returns what is wrong with a part that continues to work, or "".
+        self.part_problems: list[Callable[[], str]] = []
         # The etcd cluster of the backend `cluster`.
         self.cluster: ClusterService | None = None
         # Returns why the cluster secret does not fit the store, or "".
@@ -135,6 +137,10 @@ class NodeFacts:
     def alarm(self) -> str:
         """Return the name of the alarm that is raised, "" for none."""
         return self.health.alarm() if self.health is not None else ""
+
+    def degraded(self) -> str:
+        """Return what an administrator must repair although the server works, or ""."""
+        return "; ".join(filter(None, (problem() for problem in self.part_problems)))
 
 
 def url(address: str) -> str:

@@ -59,6 +59,8 @@ class HealthSocket:
                 excluded = (await reader.readline()).decode().strip()
                 try:
                     problem = problem_of(self._server, excluded)
+                    # A check with an excluded alarm restarts the server, which repairs nothing.
+                    problem = problem or ("" if excluded else self._server.degraded())
                 except DecubeError as error:
                     problem = error.message
                 writer.write(f"{' '.join(problem.split())}\n".encode())

@@ -11,8 +11,11 @@ import structlog
 
 from decube.access.always_on import AlwaysOn
 from decube.client.places import Place
+from decube.daemon.etcd_health import EtcdHealth
 from decube.daemon.leader_work import run_on_primary, supervised
 from decube.daemon.own_agent import run_agent
+from decube.election.election import NO_TERM
+from decube.election.fenced import FencedStore
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
@@ -26,6 +29,7 @@ from decube.serving.part import Task
 from decube.serving.rest.drain import Drain
 from decube.serving.rest.listener import HttpListener, ListenerOptions
 from decube.serving.rest.protocol import Bounds
+from decube.store.quota_checked import QuotaCheckedStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -73,6 +77,7 @@ class Orchestrator:
                 AlwaysOn(access),
                 self._drain,
                 encryption=keyring.kubernetes,
+                server=facts,
                 registry=registry,
                 node_grace_s=settings.node_timeout.seconds,
             )
@@ -87,6 +92,7 @@ class Orchestrator:
             self._files.identity().authority,
             self._files.kubeconfig.absolute(),
         )
+        facts.part_problems.append(self.part.health.problem)
         bounds = Bounds(
             timeout_s=_TIMEOUT_S,
             header_bytes_max=_HEADER_BYTES_MAX,
@@ -106,6 +112,27 @@ class Orchestrator:
     def leader_work(self) -> Work:
         """What only one server does."""
         return supervised("kubernetes-controllers", self.part.lead)
+
+    async def lead_on_shared_store(self, store: Store) -> None:
+        """Do that work in a term of an election."""
+        await self.leader_work(QuotaCheckedStore(store, lambda: bool(self._facts.alarm())))
+
+    def shared_store_tasks(self, store: Store) -> list[Task]:
+        """Return the tasks that keep deletions working when a shared store is full."""
+        facts, tasks = self._facts, []
+        if facts.settings.store.backend == "etcd":
+            health = facts.health = EtcdHealth(store, SystemClock())
+            tasks.append(Task("etcd-health", health.run))
+
+        def is_unneeded() -> bool:
+            leadership = facts.leadership
+            return not facts.alarm() or leadership.is_leader or bool(leadership.leader_address)
+
+        # The fence rejects these writes as soon as there is a leader.
+        fenced = QuotaCheckedStore(FencedStore(store, NO_TERM), lambda: True)
+        work = supervised("kubernetes-deletions", self.part.complete_deletions)
+        run = functools.partial(run_on_primary, work, fenced, is_unneeded)
+        return [*tasks, Task("kubernetes-deletions", run)]
 
     def work_on_primary(self, own: Store, is_standby: Callable[[], bool]) -> Task:
         """Return the task that does it with an embedded store, which has one primary."""

@@ -44,7 +44,8 @@ if TYPE_CHECKING:
 ELECTION_KEY: Final = LEADER_KEY
 READ_HOLDER: Final = RangeRequest(range=KeyRange(ELECTION_KEY))
 
-_ABSENT: Final = Revision(0)
+NO_TERM: Final = Revision(0)
+"""The term while there is no leader."""
 
 
 class Candidate(msgspec.Struct, frozen=True):
@@ -96,7 +97,7 @@ class Election:
         put = Put(ELECTION_KEY, msgspec.json.encode(candidate), lease)
         claimed = await self._store.txn(
             Txn(
-                compares=(compare_term(_ABSENT),),
+                compares=(compare_term(NO_TERM),),
                 success=(put, READ_HOLDER),
                 failure=(READ_HOLDER,),
             )

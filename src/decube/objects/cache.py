@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Generic
+from typing import TYPE_CHECKING, ClassVar, Final, Generic
 
 import structlog
 
@@ -52,6 +52,9 @@ class Cache(Generic[V]):
     values by which `select` finds it.
     """
 
+    keeps_last_readable: ClassVar[bool] = False
+    """Whether an entry stays when its row becomes unreadable. Otherwise watchers see a deletion."""
+
     def __init__(
         self,
         store: Store,
@@ -67,6 +70,8 @@ class Cache(Generic[V]):
         """Rises whenever the entries change, so that callers can keep what they computed."""
         self.row_count = 0
         """The number of stored rows, with those that have no view."""
+        self.unreadable: dict[bytes, str] = {}
+        """The keys of the rows that have no view, each with the reason."""
         self._view = view
         self._indexes = dict(indexes or {})
         self._clock = clock
@@ -162,6 +167,7 @@ class Cache(Generic[V]):
         entries: Entries[V] = Entries()
         rest, revision, more = self.keys, LATEST, True
         row_count = 0
+        unreadable: dict[bytes, str] = {}
         limit = FIRST_PAGE_KEYS
         while more:
             request = RangeRequest(range=rest, limit=limit, revision=revision, serializable=True)
@@ -169,12 +175,15 @@ class Cache(Generic[V]):
             revision, more = revision or page.revision, page.more
             row_count += len(page.kvs)
             for row in page.kvs:
-                if (entry := self._entry(row)) is not None:
+                entry = self._entry(row, unreadable)
+                if entry is None and self.keeps_last_readable:
+                    entry = self._entries.get(row.key)
+                if entry is not None:
                     entries.add(entry)
             limit = next_page_keys(page.kvs, _PAGE_BYTES)
             if page.kvs:
                 rest = KeyRange(page.kvs[-1].key + b"\0", self.keys.end)
-        self._entries = entries
+        self._entries, self.unreadable = entries, unreadable
         self.row_count = row_count
         self.changes += 1
         self._history.restart(revision)
@@ -196,16 +205,21 @@ class Cache(Generic[V]):
         for event in batch.events:
             self.row_count += -1 if event.deleted else event.kv.version == 1
             before = self._entries.remove(event.kv.key)
-            after = None if event.deleted else self._entry(event.kv, before)
+            self.unreadable.pop(event.kv.key, None)
+            after = None if event.deleted else self._entry(event.kv, self.unreadable, before)
+            if after is None and not event.deleted and self.keeps_last_readable:
+                after = before
             if after is not None:
                 self._entries.add(after)
-            if before is not None or after is not None:
+            if before is not after:
                 changes.append(CacheEvent(event.kv.mod_revision, before, after))
         self.changes += bool(changes)
         self._history.append(changes, batch.revision)
 
-    def _entry(self, row: KeyValue, before: Entry[V] | None = None) -> Entry[V] | None:
-        """Return the entry for a row; None, after logging it, if it has no view.
+    def _entry(
+        self, row: KeyValue, unreadable: dict[bytes, str], before: Entry[V] | None = None
+    ) -> Entry[V] | None:
+        """Return the entry for a row; None, after adding it to `unreadable`, if it has no view.
 
         The history keeps both versions of an object. If their views are equal, they share one.
         """
@@ -218,7 +232,9 @@ class Cache(Generic[V]):
             ]
         except Corrupt as error:
             _log.warning("an unreadable row is left out of the cache", reason=error.message)
-        except Exception:  # noqa: BLE001 - one row must not keep the cache from all later changes
+            unreadable[row.key] = str(error.details.get("reason", error.message))
+        except Exception as error:  # noqa: BLE001 - one row must not stop all later changes
+            unreadable[row.key] = type(error).__name__
             _log.exception("a row is left out of the cache: its view failed", key=escaped(row.key))
         else:
             return Entry(self.kept(row), view, tuple(indexed))

@@ -24,6 +24,7 @@ from decube.kit.cancellation import is_being_cancelled
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
 from decube.reconcile.queue import KeyedQueue
+from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -44,7 +45,7 @@ class Controller(Generic[K]):
     `Closed` ends `run`: the store is closed, so nothing can be reconciled any more.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - options with defaults
         self,
         name: str,
         reconcile: Callable[[K], Awaitable[float | None]],
@@ -52,7 +53,9 @@ class Controller(Generic[K]):
         workers: int = 1,
         retries: BackoffPolicy = RETRIES,
         clock: Clock = _SYSTEM_CLOCK,
+        status: ControllerStatus | None = None,
     ) -> None:
+        self._status = status or ControllerStatus()
         self._name = name
         self._reconcile = reconcile
         self._workers = workers
@@ -92,6 +95,7 @@ class Controller(Generic[K]):
                 again_s = self._failed(key, error)
             else:
                 self._backoffs.pop(key, None)
+                self._status.record_success(key)
             finally:
                 self._queue.done(key)
             if again_s is not None:
@@ -101,6 +105,7 @@ class Controller(Generic[K]):
 
     def _failed(self, key: K, error: BaseException) -> float:
         """Log a failure and return the delay before the next try."""
+        self._status.record_error(key, error)
         backoff = self._backoffs.setdefault(key, Backoff(self._retries, clock=self._clock))
         retry_s = backoff.next_delay_s()
         facts = {"controller": self._name, "key": str(key), "retry_s": round(retry_s, 1)}

@@ -50,3 +50,7 @@ class NodeInfoSource(Protocol):
     def alarm(self) -> str:
         """Return the name of the raised alarm, like `NOSPACE`, or ""."""
         ...
+
+    def degraded(self) -> str:
+        """Return what an administrator must repair although the server works, or ""."""
+        ...

@@ -146,11 +146,16 @@ class Compare(msgspec.Struct, frozen=True):
 
 
 class Txn(msgspec.Struct, frozen=True, kw_only=True):
-    """Conditions, and the operations for either outcome, evaluated atomically."""
+    """Conditions, and the operations for either outcome, evaluated atomically.
+
+    With `beyond_quota`, the embedded store accepts it when it is full; remote stores ignore that.
+    It is for the small writes without which no space could be freed, such as a finalizer's removal.
+    """
 
     compares: tuple[Compare, ...] = ()
     success: tuple[Operation, ...] = ()
     failure: tuple[Operation, ...] = ()
+    beyond_quota: bool = False
 
 
 Operation = RangeRequest | Put | Delete | Txn
@@ -240,6 +245,7 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Version and size. `backend` is `etcd`, or `embedded-` with the engine.
 
     `program` has the name of the server and its version. `version` is etcd's for a remote DeCube.
+    Only a remote store sets `is_full`, while it has the alarm NOSPACE.
     """
 
     backend: str
@@ -251,3 +257,4 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: int
     member_id: int
     term: int = 0
+    is_full: bool = False

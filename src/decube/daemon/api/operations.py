@@ -38,7 +38,8 @@ _OPERATIONS = (
         description=(
             "503 and `unhealthy`, with the `reason`, if the store accepts no writes: after an error"
             " that a restart ends, or because of the alarm NOSPACE. 200 and `unhealthy` while "
-            "another primary has different data, because an operator has to decide between them."
+            "another primary has different data, because an operator has to decide between them, "
+            "and while the orchestrator has unreadable objects or failing controllers."
         ),
         parameters=("exclude",),
         also=(503,),

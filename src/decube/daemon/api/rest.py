@@ -64,13 +64,13 @@ class NodeRoutes:
     async def health(self, scope: Scope) -> ASGIApp:
         """Return the health: 503 if the store accepts no writes.
 
-        Two primaries accept writes, but an operator has to decide between them: unhealthy with 200.
+        With two primaries or a degraded part it does, but an operator must act: unhealthy with 200.
         Probes that restart the server use `exclude`, and a restart does not help here.
         """
         excluded = read_query(scope, ("exclude",)).get("exclude", "")
         stopped = problem_of(self._node, excluded)
         node = self._node.node_info()
-        reason = stopped or ("" if excluded else node.conflict)
+        reason = stopped or ("" if excluded else node.conflict or self._node.degraded())
         health = Health(
             "unhealthy" if reason else "healthy",
             rfc3339(self._clock.now()),

@@ -65,5 +65,7 @@ class ApiServers:
             await self._store.txn(Txn(success=(announcement,)))
             self._lease = lease
         found = await self._store.range(RangeRequest(range=KeyRange.prefix(_ROOT)))
-        parts = [row.value.decode().split() for row in found.kvs]
-        self._found = tuple(Place(host, int(port)) for host, port in parts)
+        addresses = (row.value.decode(errors="replace").partition(" ") for row in found.kvs)
+        self._found = tuple(
+            Place(host, int(port)) for host, _, port in addresses if port.isdecimal()
+        )

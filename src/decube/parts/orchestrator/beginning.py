@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.kit.backoff import Backoff
+from decube.kit.errors import Exhausted, Unavailable
 from decube.kit.ids import RandomIds
 from decube.model.server_secrets import KUBERNETES_SECRET_KEY
 from decube.parts.orchestrator.resources.admission.priorities import BUILT_IN, CLASSES
@@ -20,6 +22,7 @@ from decube.parts.orchestrator.resources.swapping import is_at
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
+    from decube.kit.clock import Clock
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.service import Resources
     from decube.store.protocol import Store
@@ -81,7 +84,20 @@ async def create_first_objects(resources: Resources, store: Store) -> None:
     await _ensure(resources, kind_of("v1", "Service"), _DNS)
 
 
-async def create_expected_objects(resources: Resources) -> None:
+async def ensure_objects(resources: Resources, store: Store, clock: Clock) -> None:
+    """Create all missing objects, as soon as the store is available and has space."""
+    backoff = Backoff(clock=clock)
+    while True:
+        try:
+            await create_first_objects(resources, store)
+            await _create_expected_objects(resources)
+        except (Exhausted, Unavailable):
+            await backoff.pause()
+        else:
+            return
+
+
+async def _create_expected_objects(resources: Resources) -> None:
     """Create what charts and tools look for. The start does not wait for it."""
     await _ensure(resources, kind_of(_ROLES, "ClusterRole"), _DELEGATOR)
     await _ensure(resources, kind_of(_ROLES, "Role"), _AUTHENTICATION_READER)
@@ -89,8 +105,9 @@ async def create_expected_objects(resources: Resources) -> None:
     for group, version in dict.fromkeys((kind.group, kind.version) for kind in built_in_kinds()):
         try:
             await resources.get(_API_SERVICES, "", f"{version}.{group}")
-        except Refused:
-            missing.append(local_service(group, version, resources.timestamp))
+        except Refused as error:
+            if error.reason == "NotFound":
+                missing.append(local_service(group, version, resources.timestamp))
     await resources.create_many(_API_SERVICES, missing)
 
 

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from decube.kit.clock import SystemClock
+from decube.kit.errors import DecubeError
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.api_servers import ApiServers
 from decube.parts.orchestrator.autoscaling.running import Autoscaling
-from decube.parts.orchestrator.beginning import create_expected_objects, create_first_objects
-from decube.parts.orchestrator.controllers.all import run_controllers
+from decube.parts.orchestrator.beginning import create_first_objects, ensure_objects
+from decube.parts.orchestrator.controllers.all import controllers, deleting_controllers, planners
 from decube.parts.orchestrator.controllers.api_service import ApiService
 from decube.parts.orchestrator.controllers.certificate_requests import CertificateRequests
 from decube.parts.orchestrator.controllers.node_health import GRACE_S
-from decube.parts.orchestrator.controllers.running import Running
+from decube.parts.orchestrator.health import OrchestratorHealth
 from decube.parts.orchestrator.identity.files import derive
 from decube.parts.orchestrator.identity.node_certificates import NodeCertificates
 from decube.parts.orchestrator.identity.token_key import TokenKey
@@ -33,11 +36,12 @@ from decube.parts.orchestrator.resources.sealed_store import SealedStore
 from decube.parts.orchestrator.resources.service import Resources
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
+from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Sequence
 
     from litestar.handlers import HTTPRouteHandler
     from litestar.types import ASGIApp
@@ -46,6 +50,8 @@ if TYPE_CHECKING:
     from decube.kit.encryption import Encryption
     from decube.parts.orchestrator.identity.files import Identity
     from decube.parts.orchestrator.node_registry.configuration import Registry
+    from decube.reconcile.supervisor import ControllerStatus
+    from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.drain import Drain
     from decube.store.protocol import Store
 
@@ -61,6 +67,7 @@ class OrchestratorPart(Part):
         drain: Drain,
         *,
         encryption: Encryption,
+        server: NodeInfoSource,
         registry: Registry | None = None,
         node_grace_s: float = GRACE_S,
     ) -> None:
@@ -77,6 +84,10 @@ class OrchestratorPart(Part):
         sealed = SealedStore(store, self._encryption)
         self._leases = NodeLeases(sealed, self._clock, lambda: self._is_leading)
         self._feeds = Feeds(self._leases)
+        self._supervisor = Supervisor(self._clock)
+        # Only one set of controllers runs at a time: they share the cache of relations.
+        self._controlling = asyncio.Lock()
+        self.health = OrchestratorHealth(self._feeds, self._supervisor)
         links = Links(RandomIds())
         self._known = Known(self._leases, self._feeds, self._clock, Tunnels(links))
         resources = Resources(self._leases, self._clock, RandomIds(), self._leases, self._known)
@@ -84,7 +95,7 @@ class OrchestratorPart(Part):
         self._token_key = TokenKey(identity.secret)
         self._usage = Usage(self._clock)
         self._addresses = PolicyAddresses(self._feeds)
-        self._readiness = Readiness(store, guard.wait_until_ready, self._clock)
+        self._readiness = Readiness(store, guard.wait_until_ready, self._clock, server)
         routes = Routes(
             self._leases,
             resources,
@@ -139,30 +150,49 @@ class OrchestratorPart(Part):
 
         They write with `store`, which refuses that when another server leads.
         """
-        sealed = SealedStore(store, self._encryption)
-        resources = Resources(sealed, self._clock, RandomIds(), self._leases, known=self._known)
-        self._is_leading = True
-        try:
-            await create_first_objects(resources, store)
-            # Objects of unknown kinds would have no owners.
+        resources = self._resources_of(store)
+        async with self._controlling:
+            self._is_leading = True
+            try:
+                await self._lead(resources, store)
+            finally:
+                self._is_leading = False
+
+    async def complete_deletions(self, store: Store) -> None:
+        """Run only the controllers that deletions need, until cancelled.
+
+        For a full etcd, which grants no lease and so elects no leader.
+        """
+        async with self._controlling:
             await self._feeds.definitions.cache.wait_until_loaded()
-            known = (resources, self._feeds, self._clock)
-            controllers = run_controllers(
-                *known,
-                authority=self._identity.authority,
-                token_key=self._token_key,
-                node_grace_s=self._node_grace_s,
-            )
-            certificates = UserCertificates(derive(self._identity.secret).signer)
-            requests = Running(CertificateRequests(certificates), *known)
-            api_service = Running(ApiService(self.servers.all), *known)
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(controllers, name="controllers")
-                tasks.create_task(api_service.run(), name="api-service")
-                tasks.create_task(requests.run(), name="certificate-requests")
-                tasks.create_task(run_scheduler(*known), name="scheduler")
-                autoscaling = Autoscaling(resources, self._feeds, self._usage, self._clock)
-                tasks.create_task(autoscaling.run(), name="autoscaling")
-                tasks.create_task(create_expected_objects(resources), name="expected-objects")
-        finally:
-            self._is_leading = False
+            known = (self._resources_of(store), self._feeds, self._clock)
+            await self._supervisor.run(deleting_controllers(*known))
+
+    def _resources_of(self, store: Store) -> Resources:
+        sealed = SealedStore(store, self._encryption)
+        return Resources(sealed, self._clock, RandomIds(), self._leases, known=self._known)
+
+    async def _lead(self, resources: Resources, store: Store) -> None:
+        # First, so that the API is ready only with all of them. "bootstrap" tries again.
+        with suppress(DecubeError):
+            await create_first_objects(resources, store)
+        # Objects of unknown kinds would have no owners.
+        await self._feeds.definitions.cache.wait_until_loaded()
+        feeds, clock = self._feeds, self._clock
+        planned = (
+            *planners(feeds, self._identity.authority, self._token_key),
+            ApiService(self.servers.all),
+            CertificateRequests(UserCertificates(derive(self._identity.secret).signer)),
+        )
+
+        def autoscale(status: ControllerStatus) -> Awaitable[None]:
+            return Autoscaling(resources, feeds, self._usage, clock, status).run()
+
+        await self._supervisor.run(
+            {
+                **controllers(resources, feeds, clock, planned, self._node_grace_s),
+                "scheduler": partial(run_scheduler, resources, feeds, clock),
+                "autoscaler": autoscale,
+                "bootstrap": lambda _: ensure_objects(resources, store, clock),
+            }
+        )

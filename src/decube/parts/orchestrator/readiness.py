@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.kit.clock import Clock
+    from decube.serving.node_info import NodeInfoSource
     from decube.store.protocol import Store
 
 _KEYS: Final = (
@@ -34,9 +35,19 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class Readiness:
-    """Becomes ready once, while `run` runs. `roles` returns when the roles are known."""
+    """Becomes ready once, while `run` runs. `roles` returns when the roles are known.
 
-    def __init__(self, store: Store, roles: Callable[[], Awaitable[None]], clock: Clock) -> None:
+    `server` has the health that probes report in addition.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        roles: Callable[[], Awaitable[None]],
+        clock: Clock,
+        server: NodeInfoSource | None = None,
+    ) -> None:
+        self.server = server
         self._store = store
         self._roles = roles
         self._clock = clock

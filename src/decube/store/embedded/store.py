@@ -120,7 +120,7 @@ class EmbeddedStore:
             request,
             await self._submit(
                 lambda ticket: self._engine.submit_txn(
-                    ticket, compares, success, failure, beyond_quota
+                    ticket, compares, success, failure, beyond_quota or request.beyond_quota
                 )
             ),
         )

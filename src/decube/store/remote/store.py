@@ -240,6 +240,7 @@ class RemoteStore:
             cluster_id=answer.header.cluster_id,
             member_id=answer.header.member_id,
             term=answer.header.raft_term,
+            is_full=any("NOSPACE" in error for error in answer.errors),
         )
 
     async def close(self) -> None:

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.service import Resources
     from decube.parts.orchestrator.usage.reports import Usage
+    from decube.reconcile.supervisor import ControllerStatus
 
 AUTOSCALERS: Final = kind_of("autoscaling/v2", "HorizontalPodAutoscaler")
 _PERIOD_S: Final = 15.0
@@ -42,7 +43,14 @@ _NAME: Final = "horizontal-pod-autoscaler"
 class Autoscaling:
     """All running autoscalers."""
 
-    def __init__(self, resources: Resources, feeds: Feeds, usage: Usage, clock: Clock) -> None:
+    def __init__(
+        self,
+        resources: Resources,
+        feeds: Feeds,
+        usage: Usage,
+        clock: Clock,
+        status: ControllerStatus | None = None,
+    ) -> None:
         self._resources = resources
         self._feeds = feeds
         self._usage = usage
@@ -51,7 +59,7 @@ class Autoscaling:
         self._selectors: dict[Place, Selector] = {}
         self._events = EventRecorder(resources, clock, _NAME)
         self._controller: Controller[Place] = Controller(
-            _NAME, self.reconcile, workers=_WORKERS, clock=clock
+            _NAME, self.reconcile, workers=_WORKERS, clock=clock, status=status
         )
 
     async def run(self) -> None:
@@ -84,6 +92,8 @@ class Autoscaling:
     async def reconcile(self, place: Place) -> float | None:
         """Do what one autoscaler needs now. Returns after how many seconds to look again."""
         world = World(lambda kind: self._feeds.of(kind).cache, self._clock.now())
+        if world.is_unreadable(AUTOSCALERS, *place):
+            return _PERIOD_S
         item = world.get(AUTOSCALERS, *place)
         if item is None:
             self._histories.pop(place, None)

@@ -1,8 +1,8 @@
-"""All controllers, and the task that runs them."""
+"""The list of all controllers."""
 
 from __future__ import annotations
 
-import asyncio
+from functools import partial
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.cron_jobs import CronJobs
@@ -33,7 +33,7 @@ from decube.parts.orchestrator.controllers.quotas import Quotas
 from decube.parts.orchestrator.controllers.replica_sets import ReplicaSets
 from decube.parts.orchestrator.controllers.replication_controllers import ReplicationControllers
 from decube.parts.orchestrator.controllers.role_aggregation import RoleAggregation
-from decube.parts.orchestrator.controllers.running import Running
+from decube.parts.orchestrator.controllers.running import Running, controller_name
 from decube.parts.orchestrator.controllers.stateful_sets import StatefulSets
 from decube.parts.orchestrator.controllers.storage_protection import (
     ClaimProtection,
@@ -45,11 +45,14 @@ from decube.parts.orchestrator.controllers.volume_binding import ClaimBinding, V
 from decube.parts.orchestrator.resources.custom.rule_process import RuleProcess
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Iterable
+
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.controllers.running import Planner
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
     from decube.parts.orchestrator.resources.service import Resources
+    from decube.reconcile.supervisor import ControllerStatus, Start
 
 
 def planners(
@@ -89,24 +92,51 @@ def planners(
     )
 
 
-async def run_controllers(  # noqa: PLR0913 - what a server decides
+def controllers(
     resources: Resources,
     feeds: Feeds,
     clock: Clock,
-    *,
-    authority: str = "",
-    token_key: TokenKey | None = None,
+    planned: Iterable[Planner],
     node_grace_s: float = GRACE_S,
-) -> None:
-    """Run all controllers until cancelled. `authority` is the certificate of the API's CA."""
-    async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(feeds.relations.run(), name="relations")
-        garbage = GarbageCollection(resources, feeds.relations, clock)
-        tasks.create_task(garbage.run(), name="garbage-collection")
-        monitor = NodeMonitor(resources, feeds, clock, node_grace_s)
-        tasks.create_task(monitor.run(), name="node-monitor")
-        policy_types = PolicyTypes(resources, feeds, RuleProcess(), clock)
-        tasks.create_task(policy_types.run(), name="policy-types")
-        for planner in planners(feeds, authority, token_key):
-            running = Running(planner, resources, feeds, clock)
-            tasks.create_task(running.run(), name=f"{planner.kind.singular}-controller")
+) -> dict[str, Start]:
+    """Return the controllers of these planners and those without a planner, by name."""
+
+    def monitor_nodes(_: ControllerStatus) -> Awaitable[None]:
+        return NodeMonitor(resources, feeds, clock, node_grace_s).run()
+
+    def check_policy_types(status: ControllerStatus) -> Awaitable[None]:
+        return PolicyTypes(resources, feeds, RuleProcess(), clock, status).run()
+
+    return {
+        **_with_garbage_collector(resources, feeds, clock, planned),
+        "node-monitor": monitor_nodes,
+        "policy-types": check_policy_types,
+    }
+
+
+def deleting_controllers(resources: Resources, feeds: Feeds, clock: Clock) -> dict[str, Start]:
+    """Return the controllers that complete deletions. Several servers can run them at once."""
+    planned = (
+        ClaimProtection(feeds),
+        CustomResourceDefinitions(feeds.relations),
+        FinishedJobPods(),
+        Namespaces(feeds.relations),
+        VolumeProtection(),
+    )
+    return _with_garbage_collector(resources, feeds, clock, planned)
+
+
+def _with_garbage_collector(
+    resources: Resources, feeds: Feeds, clock: Clock, planned: Iterable[Planner]
+) -> dict[str, Start]:
+    def collect_garbage(status: ControllerStatus) -> Awaitable[None]:
+        return GarbageCollection(resources, feeds.relations, clock, status).run()
+
+    def run_planner(planner: Planner, status: ControllerStatus) -> Awaitable[None]:
+        return Running(planner, resources, feeds, clock, status).run()
+
+    return {
+        "relations": lambda _: feeds.relations.run(),
+        "garbage-collector": collect_garbage,
+        **{controller_name(planner): partial(run_planner, planner) for planner in planned},
+    }

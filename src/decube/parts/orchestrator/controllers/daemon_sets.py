@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.claims import OwnerPlanner, claim
-from decube.parts.orchestrator.controllers.daemon_nodes import Places, bind_to, tolerations
+from decube.parts.orchestrator.controllers.daemon_nodes import Fit, Places, bind_to, tolerations
 from decube.parts.orchestrator.controllers.daemon_pods import Daemons
 from decube.parts.orchestrator.controllers.histories import HASH, REVISIONS, History, hash_of
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of, status_change
@@ -49,6 +49,8 @@ class DaemonSets(OwnerPlanner):
         pods, steps = claim(item, PODS, world)
         places = Places(item["spec"]["template"])
         fits = {name_of(node): places.fit(node) for node in world.all(NODES)}
+        for _, name in world.unreadable(NODES):
+            fits[name] = Fit(starts=False, stays=True)
         daemons = Daemons(item, pods, fits, hash_of(history.current), world.now)
         if not item["metadata"].get("deletionTimestamp"):
             daemons.manage()

@@ -91,7 +91,7 @@ class CustomResourceDefinitions:
 
     def _removal(self, entry: Entry[Relative]) -> Remove:
         kind = self._relations.kind_at(entry.row.key)
-        return Remove(kind, *kind.identity(entry.row.key), entry.view.uid)
+        return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
 
 
 def _with_names(item: Object, world: World) -> Object:

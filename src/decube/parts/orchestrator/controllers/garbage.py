@@ -49,13 +49,13 @@ def plan(entry: Entry[Relative], relations: Relations) -> list[Step]:
 def owners_by_state(one: Relative, relations: Relations) -> tuple[set[str], set[str], set[str]]:
     """Return the ids of the owners that exist, that wait for the object's end, and that are gone.
 
-    An owner of an unknown kind counts as one that exists.
+    An owner that is unreadable or of an unknown kind counts as one that exists.
     """
     present, waiting, gone = set(), set(), set()
     for owner in one.owners:
         key = relations.owner_key(owner, one.namespace)
         found = None if key is None else relations.get(key)
-        if key is None:
+        if key is None or (found is not None and found.view.is_unreadable):
             present.add(owner.uid)
         elif found is None or found.view.uid != owner.uid:
             gone.add(owner.uid)
@@ -94,7 +94,7 @@ def _deletion(entry: Entry[Relative], relations: Relations, *, is_awaited: bool)
         policy = "Foreground"
     kind = relations.kind_at(entry.row.key)
     namespace, name = kind.identity(entry.row.key)
-    return Remove(kind, namespace, name, one.uid, policy, entry.row.mod_revision)
+    return Remove(kind, namespace, name, one.uid, policy, entry.row.mod_revision, is_cleanup=True)
 
 
 def _changed(

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.resources.relations import Relations, Relative
     from decube.parts.orchestrator.resources.service import Resources
+    from decube.reconcile.supervisor import ControllerStatus
 
 _NAME: Final = "garbage-collector"
 _WORKERS: Final = 16
@@ -28,12 +29,18 @@ _RETRY_S: Final = 0.1
 class GarbageCollection:
     """The running collector."""
 
-    def __init__(self, resources: Resources, relations: Relations, clock: Clock) -> None:
+    def __init__(
+        self,
+        resources: Resources,
+        relations: Relations,
+        clock: Clock,
+        status: ControllerStatus | None = None,
+    ) -> None:
         self._resources = resources
         self._relations = relations
         self._written: dict[bytes, int] = {}
         self._controller: Controller[bytes] = Controller(
-            _NAME, self._reconcile, workers=_WORKERS, clock=clock
+            _NAME, self._reconcile, workers=_WORKERS, clock=clock, status=status
         )
 
     async def run(self) -> None:
@@ -94,13 +101,20 @@ def concerned(
         if after.view.is_deleted or waiting or gone:
             yield after.row.key
     if before is not None:
-        # A deleted owner can wait for this change.
-        for owner in before.view.owners:
-            key = relations.owner_key(owner, before.view.namespace)
-            found = None if key is None else relations.get(key)
-            if key is not None and found is not None and found.view.is_deleted:
-                yield key
+        yield from _deleted_owners(before.view, relations)
+    if before is not None and before.view.is_unreadable:
+        for dependent in relations.dependents_by_key(before.row.key):
+            yield dependent.row.key
     one = before or after
     if one is not None and (after is None or after.view.is_deleted):
         for dependent in relations.dependents(one.view.uid):
             yield dependent.row.key
+
+
+def _deleted_owners(dependent: Relative, relations: Relations) -> Iterator[bytes]:
+    """Return the keys of the owners that can be waiting for a change of their dependent."""
+    for owner in dependent.owners:
+        key = relations.owner_key(owner, dependent.namespace)
+        found = None if key is None else relations.get(key)
+        if key is not None and found is not None and found.view.is_deleted:
+            yield key

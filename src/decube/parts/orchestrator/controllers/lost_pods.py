@@ -34,6 +34,7 @@ class LostPods:
     def plan(self, world: World, now_s: float) -> dict[str, Ending]:
         """Return the ends of pods by the names of their nodes."""
         present = {NODES.identity(entry.row.key)[1] for entry in world.entries(NODES)}
+        present.update(name for _, name in world.unreadable(NODES))
         lost = [
             entry
             for entry in world.entries(PODS)

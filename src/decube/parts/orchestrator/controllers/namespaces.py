@@ -89,7 +89,7 @@ class Namespaces(OwnChanges):
 
     def _removal(self, entry: Entry[Relative]) -> Remove:
         kind = self._relations.kind_at(entry.row.key)
-        return Remove(kind, *kind.identity(entry.row.key), entry.view.uid)
+        return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
 
     def _conditions(
         self, item: Object, content: list[Entry[Relative]], world: World

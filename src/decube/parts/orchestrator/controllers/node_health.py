@@ -81,6 +81,8 @@ class NodeHealth:
                 yield steps
                 steps = []
             _, name = NODES.identity(entry.row.key)
+            if world.is_unreadable(NODES, "", name):
+                continue  # its agent cannot report, which is not a reason to evict pods
             lease = world.revision_of(LEASES, NAMESPACE, name)
             known = self._seen.get(name)
             if known is None or (known.revision, known.lease) != (entry.row.mod_revision, lease):

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.controllers.plans import Outcome, PlanNote, Step
+    from decube.parts.orchestrator.resources.errors import Refused
     from decube.parts.orchestrator.resources.kinds import Object
 
 _AT_ONCE: Final = 25
@@ -26,19 +27,36 @@ def note_about(item: Object, said: PlanNote) -> Note:
 
 def notes_of(owner: Object, outcome: Outcome) -> Iterator[Note]:
     """Yield the events about an object after its plan."""
+    about = Reference(owner["apiVersion"], owner["kind"], *place_of(owner), uid_of(owner))
+    # One event for each reason: the other rejections of a plan usually have the same cause.
+    failures = dict(_failure(owner, *rejection) for rejection in reversed(outcome.rejected))
+    for reason, text in failures.items():
+        yield Note(about, reason, text, type="Warning")
     if owner["kind"] == "Node":
         yield from _evictions(outcome)
+    if not about.namespace:
         return
-    metadata = owner["metadata"]
-    place = (metadata.get("namespace", ""), metadata["name"])
-    about = Reference(owner["apiVersion"], owner["kind"], *place, uid_of(owner))
-    if outcome.refusal is not None:
-        text = f"Error creating: {outcome.refusal.message}"
-        yield Note(about, "FailedCreate", text, type="Warning")
     for step, name in outcome.done[:_AT_ONCE]:
         reason, text = _text(owner, step, name)
         if text:
             yield Note(about, reason, text)
+
+
+def _failure(owner: Object, step: Step, error: Refused) -> tuple[str, str]:
+    """Return the reason and the text of the event about a rejected step, as Kubernetes has them."""
+    if isinstance(step, Change):
+        return "FailedUpdate", f"Error updating {step.kind.singular} {step.name}: {error.message}"
+    reason = "FailedCreate" if isinstance(step, Create) else "FailedDelete"
+    if owner["kind"] == "StatefulSet":
+        verb, name = (
+            ("create", name_of(step.item)) if isinstance(step, Create) else ("delete", step.name)
+        )
+        noun = "Claim" if step.kind.kind == "PersistentVolumeClaim" else step.kind.kind
+        action = f"{verb} {noun} {name} in StatefulSet {name_of(owner)}"
+        return reason, f"{action} failed error: {error.message}"
+    action = "creating" if isinstance(step, Create) else "deleting"
+    noun = " job" if owner["kind"] == "CronJob" else ""
+    return reason, f"Error {action}{noun}: {error.message}"
 
 
 def _evictions(outcome: Outcome) -> Iterator[Note]:

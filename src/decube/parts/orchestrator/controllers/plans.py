@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.orchestrator.controllers.world import place_of, uid_of
+from decube.parts.orchestrator.resources.admission.webhooks.answers import Denial
 from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.kinds import Object, ResourceKind, kind_of
 from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions
@@ -31,11 +32,15 @@ Guard = Callable[["Resources"], Awaitable[bool]]
 
 
 class Create(msgspec.Struct, frozen=True):
-    """Creates an object, or `copies` of it with generated names."""
+    """Creates an object, or `copies` of it with generated names.
+
+    `needs` names the objects that the same plan must have created before.
+    """
 
     kind: ResourceKind
     item: Object
     copies: int = 1
+    needs: frozenset[str] = frozenset()
 
 
 class Change(msgspec.Struct, frozen=True):
@@ -59,6 +64,7 @@ class Remove(msgspec.Struct, frozen=True):
     """Deletes an object, if it is still the one with this uid, and at this revision if not 0.
 
     A `finalizer` of the controller is removed before. Without `grace_s`, pods have their own time.
+    An empty uid stands for an unreadable row. `is_cleanup` is that of `WriteOptions`.
     """
 
     kind: ResourceKind
@@ -69,6 +75,7 @@ class Remove(msgspec.Struct, frozen=True):
     revision: int = 0
     finalizer: str = ""
     grace_s: int | None = None
+    is_cleanup: bool = False
 
 
 Step = Create | Change | Remove
@@ -94,15 +101,21 @@ class Outcome(msgspec.Struct):
     """What became of a plan.
 
     `done` has the steps with the names of their objects, and `written` the last revision for each
-    kind. `refusal` is the first one that another plan will
-    not solve. With `exists` a name is taken. After an `error`, a step may have been done or not.
+    kind. `rejected` has the steps with an error that another plan will not solve. With `exists` a
+    name is taken. After an `error`, a step may have been done or not.
     """
 
     done: list[tuple[Step, str]] = msgspec.field(default_factory=list)
     written: dict[str, int] = msgspec.field(default_factory=dict)
-    refusal: Refused | None = None
+    rejected: list[tuple[Step, Refused]] = msgspec.field(default_factory=list)
     exists: bool = False
     error: Exception | None = None
+
+    @property
+    def refusal(self) -> Refused | None:
+        """The first rejection of a creation or deletion, else that of an update."""
+        ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], Change))
+        return ordered[0][1] if ordered else None
 
 
 async def apply(resources: Resources, plan: Plan, manager: str) -> Outcome:
@@ -115,12 +128,12 @@ async def apply(resources: Resources, plan: Plan, manager: str) -> Outcome:
 
     async def do(step: Step) -> None:
         async with free:
-            if isinstance(step, Create) and (outcome.refusal or outcome.error):
+            if isinstance(step, Create) and _stops_creations(outcome, step.kind):
                 return
             try:
                 revision, names = await _do(resources, step, manager)
             except Refused as error:
-                _note(outcome, error)
+                _note(outcome, step, error)
             except Exception as error:  # noqa: BLE001 - reported with what the others wrote
                 outcome.error = outcome.error or error
             else:
@@ -135,8 +148,12 @@ async def apply(resources: Resources, plan: Plan, manager: str) -> Outcome:
         for one in await _creations(resources, step)
     ]
     others = [step for step in plan.steps if not isinstance(step, Create)]
-    await asyncio.gather(*map(do, [*others, *creations[:1]]))
-    await asyncio.gather(*map(do, creations[1:]))
+    independent = [step for step in creations if not step.needs]
+    await asyncio.gather(*map(do, [*others, *independent[:1]]))
+    await asyncio.gather(*map(do, independent[1:]))
+    if dependent := [step for step in creations if step.needs]:
+        created = {name for step, name in outcome.done if isinstance(step, Create)}
+        await asyncio.gather(*(do(step) for step in dependent if step.needs <= created))
     return outcome
 
 
@@ -148,15 +165,24 @@ async def _creations(resources: Resources, step: Create) -> list[Create]:
     return [Create(step.kind, copy.deepcopy(step.item)) for _ in range(step.copies)]
 
 
-def _note(outcome: Outcome, error: Refused) -> None:
-    """Note a refusal. A namespace that is being deleted takes its objects with it."""
-    causes = error.details.get("causes", ())
-    if error.reason == "AlreadyExists":
+def _stops_creations(outcome: Outcome, kind: ResourceKind) -> bool:
+    rejected = (step.kind for step, _ in outcome.rejected if isinstance(step, Create))
+    return outcome.error is not None or kind in rejected
+
+
+def _note(outcome: Outcome, step: Step, error: Refused) -> None:
+    """Note a rejection, unless it only means that the cache was older than the store."""
+    if isinstance(error, Denial):  # a webhook can give any reason
+        outcome.rejected.append((step, error))
+    elif error.reason == "AlreadyExists":
         outcome.exists = True
-    elif error.reason not in _EXPECTED and not any(
-        cause["reason"] == "NamespaceTerminating" for cause in causes
-    ):
-        outcome.refusal = outcome.refusal or error
+    elif error.reason not in _EXPECTED and not _is_namespace_terminating(error):
+        outcome.rejected.append((step, error))
+
+
+def _is_namespace_terminating(error: Refused) -> bool:
+    causes = error.details.get("causes", ())
+    return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)
 
 
 async def _do(resources: Resources, step: Step, manager: str) -> tuple[int, list[str]]:
@@ -185,7 +211,10 @@ async def _do(resources: Resources, step: Step, manager: str) -> tuple[int, list
             preconditions=conditions,
             propagation_policy=step.policy,
         )
-        item, _ = await resources.delete(step.kind, step.namespace, step.name, options_of_deletion)
+        client = WriteOptions(is_cleanup=step.is_cleanup)
+        item, _ = await resources.delete(
+            step.kind, step.namespace, step.name, options_of_deletion, client
+        )
     return int(item["metadata"]["resourceVersion"]), [item["metadata"]["name"]]
 
 

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
     from decube.parts.orchestrator.resources.kinds import Catalogue, Object, ResourceKind
     from decube.parts.orchestrator.resources.service import Resources
+    from decube.reconcile.supervisor import ControllerStatus
 
 POLICIES: Final = kind_of("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy")
 _NAME: Final = "validatingadmissionpolicy-status"
@@ -36,12 +37,19 @@ class PolicyTypes:
     """The running controller."""
 
     def __init__(
-        self, resources: Resources, feeds: Feeds, process: RuleProcess, clock: Clock
+        self,
+        resources: Resources,
+        feeds: Feeds,
+        process: RuleProcess,
+        clock: Clock,
+        status: ControllerStatus | None = None,
     ) -> None:
         self._resources = resources
         self._feeds = feeds
         self._process = process
-        self._controller: Controller[str] = Controller(_NAME, self._reconcile, clock=clock)
+        self._controller: Controller[str] = Controller(
+            _NAME, self._reconcile, clock=clock, status=status
+        )
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -65,6 +73,8 @@ class PolicyTypes:
                 continue
 
     async def _reconcile(self, name: str) -> None:
+        if POLICIES.key("", name) in self._feeds.of(POLICIES).cache.unreadable:
+            return
         try:
             policy = await self._resources.get(POLICIES, "", name)
             generation = policy["metadata"]["generation"]

@@ -105,15 +105,17 @@ def _counted(**counts: int) -> dict[str, int]:
 def _failure(item: Object, missing: int, world: World) -> list[dict[str, Any]]:
     """Return the conditions: whether pods could not be created or deleted."""
     found = item.get("status", {}).get("conditions", [])
-    if not world.refusal:
+    if not world.refusal or not missing:
         return conditions.without(found, FAILURE)
-    if conditions.find(found, FAILURE):
+    reason = "FailedCreate" if missing > 0 else "FailedDelete"
+    # The message has a generated name, and to update it would start the next plan at once.
+    if conditions.find(found, FAILURE).get("reason") == reason:
         return list(found)
     failure = {
         "type": FAILURE,
         "status": "True",
         "lastTransitionTime": world.timestamp,
-        "reason": "FailedCreate" if missing > 0 else "FailedDelete",
+        "reason": reason,
         "message": world.refusal,
     }
-    return [*found, failure]
+    return [*conditions.without(found, FAILURE), failure]

@@ -6,20 +6,23 @@ the leader runs controllers, and a former one cannot write.
 
 A plan reads all objects that belong to one. So the more these are, the longer it waits for further
 changes, and the work for 1,000 pods that start is not quadratic.
+
+Each key fails alone: its plan is tried again after a backoff, and its object gets an event.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from decube.kit.errors import Compacted, Denied
+from decube.kit.errors import Compacted, DecubeError, Denied
 from decube.kit.portions import in_portions
 from decube.parts.orchestrator.controllers.notes import note_about, notes_of
-from decube.parts.orchestrator.controllers.plans import MANAGER, apply
-from decube.parts.orchestrator.controllers.world import NODES, World, place_of
+from decube.parts.orchestrator.controllers.plans import MANAGER, PlanNote, apply
+from decube.parts.orchestrator.controllers.world import World, place_of
 from decube.parts.orchestrator.resources.event_recording import EventRecorder
 from decube.reconcile.controller import Controller
 from decube.store.types import Revision
@@ -30,12 +33,13 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache_entries import Entry
     from decube.objects.cache_history import CacheEvent
-    from decube.parts.orchestrator.controllers.plans import Outcome, Plan, PlanNote
+    from decube.parts.orchestrator.controllers.plans import Outcome, Plan
     from decube.parts.orchestrator.controllers.world import Objects
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.selection import View
     from decube.parts.orchestrator.resources.service import Resources
+    from decube.reconcile.supervisor import ControllerStatus
 
 _WORKERS: Final = 16
 _AT_ONCE: Final = 25
@@ -43,6 +47,8 @@ _AT_ONCE: Final = 25
 _FEW: Final = 50
 _PAUSE_S: Final = 0.0002
 """The time to wait for more changes, for each object that a plan reads."""
+_RESYNC_S: Final = 1.0
+_RESYNC_S_PER_OBJECT: Final = 0.01
 _NAME_TAKEN_S: Final = 1.0
 """The time after which a name that another object has is tried again."""
 Place = tuple[str, str]
@@ -80,10 +86,22 @@ class Planner(Protocol):
         ...
 
 
+def controller_name(planner: Planner) -> str:
+    """Return the name of a controller in health and metrics, such as `replica-sets`."""
+    return re.sub(r"(?<=.)(?=[A-Z])", "-", type(planner).__name__).lower()
+
+
 class Running:
     """One running controller."""
 
-    def __init__(self, planner: Planner, resources: Resources, feeds: Feeds, clock: Clock) -> None:
+    def __init__(
+        self,
+        planner: Planner,
+        resources: Resources,
+        feeds: Feeds,
+        clock: Clock,
+        status: ControllerStatus | None = None,
+    ) -> None:
         self._planner = planner
         self._kinds = (planner.kind, *planner.uses)
         self._resources = resources
@@ -98,8 +116,9 @@ class Running:
         self._said: dict[Place, list[PlanNote]] = {}
         self._events = EventRecorder(resources, clock, self._name)
         self._controller: Controller[Place] = Controller(
-            self._name, self._reconcile, workers=_WORKERS, clock=clock
+            self._name, self._reconcile, workers=_WORKERS, clock=clock, status=status
         )
+        self._needs_resync = asyncio.Event()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -108,6 +127,7 @@ class Running:
         async with asyncio.TaskGroup() as tasks:
             for kind in self._kinds:
                 tasks.create_task(self._follow(kind), name=f"{self._name}-{kind.resource}")
+            tasks.create_task(self._resync(), name=f"{self._name}-resync")
             tasks.create_task(self._events.run(), name=f"{self._name}-events")
             tasks.create_task(self._controller.run(), name=self._name)
 
@@ -149,8 +169,23 @@ class Running:
             return  # most controllers have no objects
         world = self._world()
         for entry in entries:
-            for place in self._planner.concerns(kind, entry, world):
-                self._controller.add(place, after_s=self._pauses_s.get(place, 0.0))
+            try:
+                for place in self._planner.concerns(kind, entry, world):
+                    self._controller.add(place, after_s=self._pauses_s.get(place, 0.0))
+            except Exception:  # noqa: BLE001 - the plan of the malformed object reports it
+                self._needs_resync.set()
+
+    async def _resync(self) -> None:
+        """Plan for all objects whenever it is unknown which of them a change concerns."""
+        kind = self._planner.kind
+        while True:
+            await self._needs_resync.wait()
+            self._needs_resync.clear()
+            cache = self._feeds.of(kind).cache
+            async for entries in in_portions(cache.entries(), _AT_ONCE):
+                for entry in entries:
+                    self._controller.add(kind.identity(entry.row.key))
+            await self._clock.sleep(_RESYNC_S + len(cache) * _RESYNC_S_PER_OBJECT)
 
     def _world(self, refusal: str = "") -> World:
         return World(self._objects, self._clock.now(), refusal)
@@ -170,27 +205,40 @@ class Running:
                 await self._feeds.of(kind).cache.wait_until(revision)
         self._written.pop(place, None)
         world = self._world(self._refusals.get(place, ""))
-        item = world.get(self._planner.kind, *place)
+        is_unreadable = world.is_unreadable(self._planner.kind, *place)
+        item = None if is_unreadable else world.get(self._planner.kind, *place)
         if item is None:
             self._refusals.pop(place, None)
             self._pauses_s.pop(place, None)
             self._said.pop(place, None)
             return None
-        plan = self._planner.plan(item, world)
+        try:
+            plan = self._planner.plan(item, world)
+        except Exception as error:
+            self._record_failure(item, error)
+            raise
         if world.decoded > _FEW:
             self._pauses_s[place] = world.decoded * _PAUSE_S
         else:
             self._pauses_s.pop(place, None)
         outcome = await apply(self._resources, plan, MANAGER)
+        if outcome.error is not None and not isinstance(outcome.error, DecubeError):
+            self._record_failure(item, outcome.error)
         self._record(item, plan, outcome)
         self._note(place, outcome)
         return _NAME_TAKEN_S if outcome.exists else plan.again_s
 
+    def _record_failure(self, item: Object, error: Exception) -> None:
+        cause = error.message if isinstance(error, DecubeError) else repr(error)
+        text = (
+            f"the controller {controller_name(self._planner)} cannot reconcile this object: {cause}"
+        )
+        self._events.record(note_about(item, PlanNote("ReconcileFailed", text, is_warning=True)))
+
     def _record(self, item: Object, plan: Plan, outcome: Outcome) -> None:
         """Record the events of a plan. What it says again is not repeated."""
-        if self._planner.kind.is_namespaced or self._planner.kind is NODES:
-            for note in notes_of(item, outcome):
-                self._events.record(note)
+        for note in notes_of(item, outcome):
+            self._events.record(note)
         if plan.notes != self._said.pop(place_of(item), []):
             for said in plan.notes:
                 self._events.record(note_about(item, said))

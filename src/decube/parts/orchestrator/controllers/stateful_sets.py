@@ -103,8 +103,9 @@ class _Members:
         for number in self.wanted:
             pod = self.pods.get(number)
             if pod is None:
-                steps += self._missing_claims(number)
-                steps.append(Create(PODS, self._new_pod(number)))
+                claims = self._missing_claims(number)
+                needs = frozenset(name_of(step.item) for step in claims)
+                steps += [*claims, Create(PODS, self._new_pod(number), needs=needs)]
             elif is_finished(pod) and not is_ending(pod):
                 steps.append(removal_of(pod))
             elif phase_of(pod) == "Pending":
@@ -140,7 +141,7 @@ class _Members:
             return numbered_pod(self.item, number, template, self.before)
         return numbered_pod(self.item, number, template, self.newest)
 
-    def _missing_claims(self, number: int) -> list[Step]:
+    def _missing_claims(self, number: int) -> list[Create]:
         return [
             Create(CLAIMS, one)
             for _, one in claims_of(self.item, number)

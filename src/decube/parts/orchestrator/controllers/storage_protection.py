@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
-from decube.parts.orchestrator.controllers.plans import Plan, change_of, without_finalizer
+from decube.parts.orchestrator.controllers.plans import Plan, PlanNote, change_of, without_finalizer
 from decube.parts.orchestrator.controllers.world import name_of, uid_of
 from decube.parts.orchestrator.resources.admission.storage import (
     CLAIM_FINALIZER,
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.service import Resources
 
 _BOUND: Final = "Bound"
+_UNREADABLE_S: Final = 2.0
 
 
 class _Part(msgspec.Struct, frozen=True, rename="camel"):
@@ -84,6 +85,11 @@ class ClaimProtection:
         """Return the release of a deleted claim that no pod on a node uses."""
         if not _waits(item, CLAIM_FINALIZER) or _is_used(item, world):
             return Plan()
+        for namespace, pod in world.unreadable(PODS):
+            if namespace == item["metadata"]["namespace"]:
+                text = f"the claim stays, because the unreadable pod {pod} may use it"
+                note = PlanNote("UnreadablePod", text, is_warning=True)
+                return Plan(again_s=_UNREADABLE_S, notes=[note])
 
         async def is_free(resources: Resources) -> bool:
             newest = Revision(await resources.revision())

@@ -66,7 +66,7 @@ def find_volume(claim: Object, volumes: Iterable[Object], *, is_delayed: bool) -
 
 def size_of(volume: Object) -> int:
     """Return the size of a volume in billionths of a byte."""
-    return parse_quantity(volume["spec"]["capacity"]["storage"]).nano
+    return parse_quantity(volume["spec"]["capacity"].get("storage", "0")).nano
 
 
 def _preference(volume: Object) -> tuple[int, int, str]:

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
+from decube.kit.errors import Corrupt
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.outlines import outline
 from decube.parts.orchestrator.resources.kinds import Object, kind_of
 from decube.parts.orchestrator.resources.rows import decode
+from decube.parts.orchestrator.resources.unreadable import describe
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
     from datetime import datetime
 
     from decube.model.selector import Selector
@@ -30,6 +32,11 @@ NODES: Final = kind_of("v1", "Node")
 
 class Objects(Protocol):
     """The objects of one kind, as a cache has them."""
+
+    @property
+    def unreadable(self) -> Mapping[bytes, str]:
+        """The keys of unreadable rows, each with the reason."""
+        ...
 
     def get(self, key: bytes) -> Entry[View] | None:
         """Return one entry."""
@@ -65,9 +72,23 @@ class World:
         return rfc3339(self.now)
 
     def get(self, kind: ResourceKind, namespace: str, name: str) -> Object | None:
-        """Return an object, None if there is none."""
-        entry = self._objects(kind).get(kind.key(namespace, name))
+        """Return an object, None if there is none.
+
+        Raises `Corrupt` for an unreadable one, so that no plan takes it for absent.
+        """
+        objects, key = self._objects(kind), kind.key(namespace, name)
+        if reason := objects.unreadable.get(key):
+            raise Corrupt(describe(kind, key, reason))
+        entry = objects.get(key)
         return None if entry is None else self.read(kind, entry)
+
+    def unreadable(self, kind: ResourceKind) -> set[tuple[str, str]]:
+        """Return the namespaces and names of the objects that exist but cannot be read."""
+        return {kind.identity(key) for key in self._objects(kind).unreadable}
+
+    def is_unreadable(self, kind: ResourceKind, namespace: str, name: str) -> bool:
+        """Return whether an object exists but cannot be read."""
+        return kind.key(namespace, name) in self._objects(kind).unreadable
 
     def revision_of(self, kind: ResourceKind, namespace: str, name: str) -> int:
         """Return when an object was last written, 0 if there is none."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 
     from decube.parts.orchestrator.resources.errors import Refused
 
@@ -43,6 +43,7 @@ class Pieces(NamedTuple):
 
     content: AsyncGenerator[bytes]
     is_endless: bool = False
+    warnings: Sequence[str] = ()
 
 
 class Stream(NamedTuple):
@@ -70,7 +71,14 @@ def error_event(error: Refused) -> bytes:
 
 
 def with_warnings(answer: Answer, warnings: Iterable[str]) -> Answer:
-    """Add texts that clients show. As in Kubernetes, they are cut if they are long together."""
+    """Add texts that clients show."""
+    answer.headers += warning_headers(warnings)
+    return answer
+
+
+def warning_headers(warnings: Iterable[str]) -> Headers:
+    """Return the headers of warnings. As in Kubernetes, they are cut if they are long together."""
+    headers: Headers = []
     texts, left = list(islice(warnings, _WARNINGS_MAX)), _WARNINGS_CHARACTERS_MAX
     if sum(map(len, texts)) > left:
         texts = [text[:_WARNING_CHARACTERS_MAX] for text in texts]
@@ -80,5 +88,5 @@ def with_warnings(answer: Answer, warnings: Iterable[str]) -> Answer:
         left -= len(warning)
         text = warning.replace("\\", "\\\\").replace('"', '\\"')
         printable = "".join(mark if mark.isprintable() else "?" for mark in text)
-        answer.headers.append((b"warning", f'299 - "{printable}"'.encode()))
-    return answer
+        headers.append((b"warning", f'299 - "{printable}"'.encode()))
+    return headers

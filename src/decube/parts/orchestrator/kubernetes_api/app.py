@@ -15,6 +15,7 @@ from decube.parts.orchestrator.kubernetes_api.answers import (
     Stream,
     error_event,
     refusal,
+    warning_headers,
 )
 from decube.parts.orchestrator.kubernetes_api.incoming import Incoming
 from decube.parts.orchestrator.kubernetes_api.request_metrics import RequestMetrics
@@ -22,6 +23,7 @@ from decube.parts.orchestrator.resources.errors import Refused
 from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.connection import break_off, is_gone, respond_at_once
 from decube.serving.rest.interruption import interruptible, until_over
+from decube.store.limits import QUOTA
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -42,6 +44,10 @@ _OK, _INTERNAL = 200, 500
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
 _CHUNKED: Final = ((b"content-type", b"application/json"), (b"transfer-encoding", b"chunked"))
+_FULL_STORE_HINT: Final = (
+    "delete objects with kubectl, then run `decube kv compact --physical` and "
+    "`decube kv alarm disarm`"
+)
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.kubernetes")
 
@@ -135,7 +141,8 @@ async def _send_long(
         if isinstance(answer, Stream):
             await answer.run(scope, send)
             return
-        await send({"type": _START, "status": _OK, "headers": [*_CHUNKED]})
+        headers = [*_CHUNKED, *warning_headers(answer.warnings)]
+        await send({"type": _START, "status": _OK, "headers": headers})
         is_complete = await _send_all(answer.content, scope, send)
     if is_complete:
         await send({"type": _BODY, "body": b""})
@@ -164,6 +171,9 @@ def _translated(error: DecubeError) -> Refused:
     """Return the refusal for an error of the store."""
     if isinstance(error, Invalid):
         return Refused("BadRequest", error.message)
+    if error.details.get("reason") == QUOTA:
+        # Without Retry-After: clients would repeat the request, and waiting does not help.
+        return Refused("InternalError", f"{error.message}: {_FULL_STORE_HINT}")
     if isinstance(error, Exhausted):
         return Refused("TooManyRequests", error.message, retryAfterSeconds=1)
     code = answer_of(error).http_status

@@ -89,9 +89,13 @@ class Deletions:
         kind, query = target.kind, list_query(target, request.query)
         listing = Listing(self._store, kind, query)
         while not listing.is_complete:
-            for row in await listing.next():
+            keys = [row.key for row in await listing.next()]
+            if query.selection.is_everything:  # no selector can match an unreadable row
+                keys += listing.unreadable
+                listing.unreadable.clear()
+            for key in keys:
                 try:
-                    await self._resources.delete(kind, *kind.identity(row.key), options, client)
+                    await self._resources.delete(kind, *kind.identity(key), options, client)
                 except Refused as error:
                     if error.reason != "NotFound":
                         raise

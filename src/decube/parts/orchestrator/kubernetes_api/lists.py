@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
-from decube.parts.orchestrator.kubernetes_api.answers import Answer, Pieces
+from decube.parts.orchestrator.kubernetes_api.answers import Answer, Pieces, with_warnings
 from decube.parts.orchestrator.kubernetes_api.tables.answers import partial, table_json
 from decube.parts.orchestrator.resources.rows import answered, decode
+from decube.parts.orchestrator.resources.unreadable import describe
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.listing import Listing
     from decube.store.types import KeyValue
 
+_WARNINGS_MAX: Final = 20
+
 
 async def list_answer(
     kind: ResourceKind, listing: Listing, request: Incoming, now: datetime
@@ -28,10 +31,21 @@ async def list_answer(
     lines = _Lines(kind, request, now)
     rows = await listing.next()
     head, items = lines.head(), lines.items(rows)
+    warnings = _warnings(kind, listing.unreadable_in_scope())
     if not listing.is_complete:
-        return Pieces(_pieces(listing, lines, head, items))
+        return Pieces(_pieces(listing, lines, head, items), warnings=warnings)
     head["metadata"] = _metadata(listing)
-    return Answer(200, b'%b,"%b":[%b]}' % (_opened(head), lines.name, items))
+    body = b'%b,"%b":[%b]}' % (_opened(head), lines.name, items)
+    return with_warnings(Answer(200, body), warnings)
+
+
+def _warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
+    """Return the warnings that name the rows which a list leaves out."""
+    keys = sorted(unreadable)[:_WARNINGS_MAX]
+    warnings = [describe(kind, key, unreadable[key]) for key in keys]
+    if more := len(unreadable) - len(keys):
+        warnings.append(f"{more} more {kind.title} are unreadable")
+    return warnings
 
 
 async def _pieces(

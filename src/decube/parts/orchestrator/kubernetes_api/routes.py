@@ -34,6 +34,8 @@ from decube.parts.orchestrator.kubernetes_api.limits import LIMITS
 from decube.parts.orchestrator.kubernetes_api.metrics import Metrics, is_about_usage
 from decube.parts.orchestrator.kubernetes_api.node_access import NodeAccess
 from decube.parts.orchestrator.kubernetes_api.openapi import openapi_answer
+from decube.parts.orchestrator.kubernetes_api.probes import PATHS as PROBES
+from decube.parts.orchestrator.kubernetes_api.probes import probe_response
 from decube.parts.orchestrator.kubernetes_api.reading import Reads
 from decube.parts.orchestrator.kubernetes_api.request import target_of
 from decube.parts.orchestrator.kubernetes_api.reviews import Reviews, is_review
@@ -75,10 +77,7 @@ VERSION: Final = {
     "goVersion": "",
     "compiler": "",
 }
-_READY: Final = "/readyz"
-_HEALTH: Final = ("/healthz", "/livez", _READY)
-_TEXT: Final = b"text/plain; charset=utf-8"
-_CREATED, _NOT_READY = 201, 500
+_CREATED: Final = 201
 _DEPRECATED: Final = {
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
 }
@@ -132,7 +131,7 @@ class Routes:
 
     async def answer(self, request: Incoming) -> Answer | Pieces | Stream:
         """Return the answer, or what makes a long one. Raises `Refused`."""
-        if found := self._about_server(request.path):
+        if found := self._about_server(request):
             return found
         if request.path.startswith(JOINING):
             return await self._about_nodes(request)
@@ -243,11 +242,10 @@ class Routes:
             raise Refused("NotFound", "the server could not find the requested resource")
         return found
 
-    def _about_server(self, path: str) -> Answer | None:
+    def _about_server(self, request: Incoming) -> Answer | None:
         """Return the answer that everybody may get."""
-        if path.rstrip("/") == "/version":
+        if request.path.rstrip("/") == "/version":
             return json_answer(VERSION)
-        if path.startswith(_READY) and not self._readiness.is_ready:
-            text = b"the first objects are missing, or the roles of users are unknown"
-            return Answer(_NOT_READY, text, _TEXT)
-        return Answer(200, b"ok", _TEXT) if path.startswith(_HEALTH) else None
+        if request.path.startswith(PROBES):
+            return probe_response(request.path, request.query.get("exclude", ""), self._readiness)
+        return None

@@ -13,6 +13,7 @@ from decube.parts.orchestrator.resources.deletion import is_finished
 from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.rows import decode, encode, encode_change
 from decube.parts.orchestrator.resources.swapping import is_at
+from decube.parts.orchestrator.resources.unreadable import unreadable_reason
 from decube.store.types import (
     NO_LEASE,
     Compare,
@@ -93,7 +94,7 @@ async def _change_part(
         rows = {
             place: found.kvs[0]
             for place, found in zip(writes, answer.results, strict=True)
-            if isinstance(found, RangeResult) and found.kvs
+            if isinstance(found, RangeResult) and found.kvs and not unreadable_reason(found.kvs[0])
         }
     raise Refused("Conflict", f"the {kind.title} are changed by others all the time: try again")
 

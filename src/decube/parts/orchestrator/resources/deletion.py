@@ -1,21 +1,25 @@
 """Deletes objects, or marks them while something has to happen first.
 
 A marked object has a `deletionTimestamp`. It goes when its finalizers are gone and its grace period
-is over, which the agent of a pod confirms by a deletion without one.
+is over, which the agent of a pod confirms by a deletion without one. An unreadable row is removed
+at once. `full_store.py` describes deletions on a full store.
 """
 
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from decube.kit.errors import Exhausted
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.errors import conflict, not_found
+from decube.parts.orchestrator.resources.errors import Refused, bad_request, conflict, not_found
+from decube.parts.orchestrator.resources.full_store import is_full
 from decube.parts.orchestrator.resources.metadata import FOREGROUND, ORPHAN
-from decube.parts.orchestrator.resources.reservations import released
-from decube.parts.orchestrator.resources.rows import decode, encode_change, read_row
+from decube.parts.orchestrator.resources.reservations import released, released_by_name
+from decube.parts.orchestrator.resources.rows import decode, encode_change, read_unchecked_row
 from decube.parts.orchestrator.resources.rules.all import rules_of
 from decube.parts.orchestrator.resources.swapping import NOTHING, swap
+from decube.parts.orchestrator.resources.unreadable import describe, object_name, unreadable_reason
 from decube.parts.orchestrator.resources.versioned_store import store_of
 from decube.store.types import Delete, KeyRange, Put
 
@@ -32,6 +36,14 @@ if TYPE_CHECKING:
 _ATTEMPTS_MAX: Final = 8
 
 
+class Review(Protocol):
+    """The admission of a deletion. Of an unreadable row, it only gets the name and namespace."""
+
+    async def __call__(self, item: Object, *, is_readable: bool = True) -> None:
+        """Raise `Refused` to reject the deletion."""
+        ...
+
+
 class Deletion:
     """Deletes the objects of a store."""
 
@@ -45,25 +57,40 @@ class Deletion:
         kind: ResourceKind,
         place: tuple[str, str],
         options: DeleteOptions,
-        review: Callable[[Object], Awaitable[None]],
+        review: Review,
+        prepare_removal: Callable[[Object], Awaitable[None]] | None = None,
     ) -> tuple[Object, bool]:
         """Delete an object, or mark it while something has to happen first. Raises `Refused`.
 
         `review` gets the object before each try. Returns the last state, and whether the object is
-        gone.
+        gone. With `prepare_removal`, an object that a full store cannot mark is removed after it.
         """
         store = store_of(self._store, kind, self._known)
-        row = await read_row(store, kind, *place)
+        row = await read_unchecked_row(store, kind, *place)
         for _ in range(_ATTEMPTS_MAX):
-            item = decode(kind, row.value, row.mod_revision)
-            check_preconditions(kind, item, options)
-            await review(item)
-            write = self._deletion(kind, row, item, options)
+            write: Operation | None
+            if reason := unreadable_reason(row):
+                item = _placeholder(kind, row, reason, options)
+                await review(item, is_readable=False)
+                write = Delete(KeyRange(row.key))
+                besides = await released_by_name(self._store, kind, place)
+            else:
+                item = decode(kind, row.value, row.mod_revision)
+                check_preconditions(kind, item, options)
+                await review(item)
+                write = self._deletion(kind, row, item, options)
+                besides = released(kind, item) if isinstance(write, Delete) else NOTHING
             is_gone = isinstance(write, Delete)
             if write is None or options.dry_run:
                 return item, is_gone
-            besides = released(kind, item) if is_gone else NOTHING
-            found = await swap(store, row, write, besides)
+            try:
+                found = await swap(store, row, write, besides, frees_space=True)
+            except Exhausted as error:
+                if is_gone or prepare_removal is None or not is_full(error):
+                    raise
+                await prepare_removal(item)
+                is_gone = True
+                found = await swap(store, row, Delete(KeyRange(row.key)), released(kind, item))
             if isinstance(found, int):
                 item["metadata"]["resourceVersion"] = str(found)
                 return item, is_gone
@@ -99,6 +126,25 @@ class Deletion:
         if _waits_for_content(item):
             item["status"] = {**item.get("status", {}), "phase": "Terminating"}
         return Put(row.key, encode_change(kind, item, row), row.lease)
+
+
+def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: DeleteOptions) -> Object:
+    """Return what stands for an unreadable row that can be deleted. Raises `Refused`."""
+    if options.preconditions.get("uid"):
+        # The caller means an object that it has read, and this row may be another one.
+        raise Refused("InternalError", describe(kind, row.key, reason))
+    if options.propagation_policy == "Orphan" or options.orphan_dependents:
+        raise bad_request(
+            f"{object_name(kind, row.key)} is unreadable, so its dependents cannot be orphaned: "
+            "remove their ownerReferences, then delete it without --cascade=orphan"
+        )
+    namespace, name = kind.identity(row.key)
+    metadata = {"name": name, "uid": "", "resourceVersion": str(row.mod_revision)}
+    if namespace:
+        metadata["namespace"] = namespace
+    item = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
+    check_preconditions(kind, item, options)
+    return item
 
 
 def _finalizers(kind: ResourceKind, metadata: dict[str, Any], options: DeleteOptions) -> list[str]:

@@ -24,6 +24,7 @@ from decube.parts.orchestrator.resources.selection import (
     unowned_in,
     view_of,
 )
+from decube.parts.orchestrator.resources.unreadable import check_row
 from decube.store.types import KeyRange, Revision
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from decube.objects.cache_history import CacheEvent
     from decube.parts.orchestrator.resources.kinds import ResourceKind
     from decube.store.protocol import Store
+    from decube.store.types import KeyValue
 
 INDEXES: Final = {
     "namespace": namespace_of,
@@ -146,15 +148,27 @@ class Subscription:
         self.waiting_bytes = 0
 
 
+class _FeedCache(Cache[View]):
+    """Keeps the last readable version of an object: agents stop a pod that they see deleted."""
+
+    keeps_last_readable = True
+
+
+def _checked_view(row: KeyValue) -> View:
+    check_row(row)
+    return view_of(row)
+
+
 class Feed:
     """The cache of a kind, and the clients that watch it. `run` follows the store."""
 
     def __init__(self, store: Store, kind: ResourceKind) -> None:
         self.kind = kind
-        self.cache: Cache[View] = Cache(
+        self.name = f"{kind.resource}-feed"
+        self.cache: Cache[View] = _FeedCache(
             store,
             KeyRange.prefix(kind.root.encode()),
-            view=view_of,
+            view=_checked_view,
             indexes=INDEXES,
         )
         self.revision = Revision(0)

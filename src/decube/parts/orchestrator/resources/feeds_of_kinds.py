@@ -6,6 +6,7 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.resources.custom.definitions import DEFINITIONS, Definitions
 from decube.parts.orchestrator.resources.feeds import Feed
 from decube.parts.orchestrator.resources.kinds import Catalogue
@@ -42,6 +43,12 @@ class Feeds:
         feed.kind = kind  # the definition of a custom kind can change
         return feed
 
+    def unreadable(self) -> dict[bytes, ResourceKind]:
+        """Return the keys of the unreadable rows that this server has seen, with their kinds."""
+        keys = {key for feed in self._feeds.values() for key in feed.cache.unreadable}
+        keys.update(self.relations.unreadable())
+        return {key: self.relations.kind_at(key) for key in keys if self.relations.knows(key)}
+
     async def begin(self, kind: ResourceKind) -> None:
         """Wait a moment until the feed of a kind has begun.
 
@@ -58,4 +65,4 @@ class Feeds:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 feed = await self._opened.get()
-                tasks.create_task(feed.run(), name=f"{feed.kind.resource}-feed")
+                tasks.create_task(run_supervised(feed), name=feed.name)

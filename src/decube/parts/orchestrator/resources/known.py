@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.resources.custom.conversion import Converter
 from decube.parts.orchestrator.resources.rows import decode
+from decube.parts.orchestrator.resources.unreadable import require_readable
 from decube.parts.orchestrator.resources.versioned_store import rows_in_version
 from decube.store.types import KeyRange, RangeRequest, Revision
 
@@ -49,6 +50,10 @@ class Known:
         """Note the revision at which this server wrote an object of a kind."""
         self._written[kind.title] = revision
 
+    def kinds(self) -> list[ResourceKind]:
+        """Return all kinds that are served."""
+        return list(self._feeds.catalogue)
+
     def versions(self, kind: ResourceKind) -> list[ResourceKind]:
         """Return a kind in its other versions."""
         return [one for one in self._feeds.catalogue if one.title == kind.title and one is not kind]
@@ -61,13 +66,13 @@ class Known:
         )
 
     async def row(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
-        """Return the row of an object, None if it does not exist."""
+        """Return the row of an object, None if it does not exist. Raises `Refused`."""
         key = kind.key(namespace, name)
         entry = self._feeds.of(kind).cache.get(key)
         if entry is not None:
             return entry.row
         found = await self._store.range(RangeRequest(range=KeyRange(key)))
-        return found.kvs[0] if found.kvs else None
+        return require_readable(kind, found.kvs[0]) if found.kvs else None
 
     async def current_row(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
         """Return a row like `row`, with at least what this server wrote before."""

@@ -10,13 +10,15 @@ from decube.kit.errors import Compacted, Invalid
 from decube.model.metadata import ResourceVersion
 from decube.objects.continue_token import Position, listing_digest, read_token, write_token
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
-from decube.parts.orchestrator.resources.records import ROOT, is_pod
 from decube.parts.orchestrator.resources.selection import Selection, view_of
+from decube.parts.orchestrator.resources.unreadable import unreadable_reason
 from decube.store.pages import next_page_keys
 from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, Revision
 
 if TYPE_CHECKING:
+    from decube.objects.cache import Cache
     from decube.parts.orchestrator.resources.kinds import ResourceKind
+    from decube.parts.orchestrator.resources.selection import View
     from decube.store.protocol import Store
     from decube.store.types import RangeResult
 
@@ -55,10 +57,18 @@ class Listing:
     """A list that is read in pieces of one revision.
 
     When it `is_complete`, `token` continues a limited list, and `remaining` counts what follows.
+    `unreadable` has the keys of the rows that were left out so far, each with the reason.
     """
 
-    def __init__(self, store: Store, kind: ResourceKind, query: ListQuery) -> None:
-        """Read the token of the query. Raises `Refused`."""
+    def __init__(
+        self, store: Store, kind: ResourceKind, query: ListQuery, cache: Cache[View] | None = None
+    ) -> None:
+        """Read the token of the query. Raises `Refused`.
+
+        Rows that the `cache` of the kind has are not checked again.
+        """
+        self._checked = cache
+        self.unreadable: dict[bytes, str] = {}
         scope = f"{kind.root}{query.namespace}/" if query.namespace else kind.root
         selection = query.selection
         self._digest = listing_digest(scope, str(selection.labels), repr(selection.fields))
@@ -95,7 +105,7 @@ class Listing:
         selection, limit = self._query.selection, self._query.limit
         rows = []
         for place, row in enumerate(found.kvs):
-            if self._kind.root == ROOT and not is_pod(row.value):
+            if not self._is_readable(row):
                 continue
             if selection.is_everything or selection.matches(row, view_of(row)):
                 rows.append(row)
@@ -113,6 +123,23 @@ class Listing:
         if found.more:
             self._keys = KeyRange(found.kvs[-1].key + b"\0", self._keys.end)
         return rows
+
+    def unreadable_in_scope(self) -> dict[bytes, str]:
+        """Return `unreadable` with the rows that follow, as far as the cache knows them."""
+        cached = {} if self._checked is None or self.is_complete else self._checked.unreadable
+        start, end = self._keys.key, self._keys.end
+        following = {key: reason for key, reason in cached.items() if start <= key < end}
+        return self.unreadable | following
+
+    def _is_readable(self, row: KeyValue) -> bool:
+        entry = None if self._checked is None else self._checked.get(row.key)
+        if entry is not None and entry.row.mod_revision == row.mod_revision:
+            return True
+        reason = unreadable_reason(row)
+        name = self._query.selection.value_of("metadata.name")
+        if reason and name in ("", self._kind.identity(row.key)[1]):
+            self.unreadable[row.key] = reason
+        return not reason
 
     async def _read(self) -> RangeResult:
         """Read rows at the revision of the list, which the first rows decide."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.resources.errors import forbidden, not_found
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.rows import decode
+from decube.parts.orchestrator.resources.unreadable import require_readable
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -39,7 +40,7 @@ class Namespaces:
             found = await self._store.range(RangeRequest(range=KeyRange(key)))
             if not found.kvs:
                 raise not_found(namespaces, name)
-            row = found.kvs[0]
+            row = require_readable(namespaces, found.kvs[0])
             if decode(namespaces, row.value, 0)["metadata"].get("deletionTimestamp"):
                 refused = forbidden(
                     kind,

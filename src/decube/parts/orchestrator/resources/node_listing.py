@@ -23,14 +23,14 @@ def listing_of(store: Store, feed: Feed, query: ListQuery) -> Listing:
     is_new = query.revision == LATEST and not query.token
     if is_new and feed.kind.root == ROOT and query.selection.value_of("spec.nodeName"):
         return _NodeListing(store, feed, query)
-    return Listing(store, feed.kind, query)
+    return Listing(store, feed.kind, query, feed.cache)
 
 
 class _NodeListing(Listing):
     """Finds the pods in the cache, once it has all that was written before the request."""
 
     def __init__(self, store: Store, feed: Feed, query: ListQuery) -> None:
-        super().__init__(store, feed.kind, query)
+        super().__init__(store, feed.kind, query, feed.cache)
         self._cache = feed.cache
         self._node = query.selection.value_of("spec.nodeName")
         self._found: list[KeyValue] | None = None

@@ -23,6 +23,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     write this role, binding or credential in place of the stored one. `created_name` gets the name
     of a new object for the audit log, also if it is rejected.
     `change_weight` is set if the change of an update is pure, so that `kit.offload` can run it.
+    `is_cleanup`: this server deletes an object whose owner, namespace or definition was deleted.
     """
 
     user: User | None = None
@@ -33,6 +34,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     is_applied: bool = False
     is_forced: bool = False
     change_weight: int | None = None
+    is_cleanup: bool = False
     check_create: Callable[[], None] = lambda: None
     check_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = None
     warnings: list[str] = msgspec.field(default_factory=list)

@@ -21,32 +21,10 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 ROOT: Final = "/decube/pods/"
+HEAD: Final = b'{"kind":"Pod",'
+"""Begins the pods that the Kubernetes API wrote."""
 _PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
 _UPDATED: Final = "updateTimestamp"
-
-
-class _Metadata(msgspec.Struct):
-    name: str
-
-
-class _Pod(msgspec.Struct):
-    metadata: _Metadata
-
-
-_DECODER: Final = msgspec.json.Decoder(_Pod)
-_HEAD: Final = b'{"kind":"Pod",'
-"""Begins the pods that the Kubernetes API wrote."""
-
-
-def is_pod(value: bytes) -> bool:
-    """Return whether a row has a pod: any client of the store can write something else there."""
-    if value.startswith(_HEAD):
-        return True
-    try:
-        _DECODER.decode(value)
-    except (msgspec.DecodeError, UnicodeDecodeError):
-        return False
-    return True
 
 
 def is_record(pod: Object) -> bool:

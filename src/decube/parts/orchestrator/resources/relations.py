@@ -15,6 +15,7 @@ import msgspec
 from decube.objects.cache import Cache
 from decube.parts.orchestrator.resources.kinds import Catalogue
 from decube.parts.orchestrator.resources.records import ROOT
+from decube.parts.orchestrator.resources.unreadable import unreadable_reason
 from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ class OwnerReference(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Relative(msgspec.Struct, frozen=True):
-    """What is known about an object."""
+    """What is known about an object. Of an unreadable row, that is only its namespace."""
 
     uid: str = ""
     namespace: str = ""
@@ -47,6 +48,7 @@ class Relative(msgspec.Struct, frozen=True):
     finalizers: tuple[str, ...] = ()
     is_deleted: bool = False
     is_record: bool = False
+    is_unreadable: bool = False
 
 
 class _Metadata(msgspec.Struct, rename="camel"):
@@ -76,11 +78,14 @@ class _Pod(_Stored):
 _DECODER: Final = msgspec.json.Decoder(_Stored)
 _POD_DECODER: Final = msgspec.json.Decoder(_Pod)
 _PODS: Final = ROOT.encode()
-_NOTHING: Final = Relative()
+_OTHER_ROWS: Final = (_ROOT + b"reserved/", _ROOT + b"servers/")
+_UNREADABLE: Final = "unreadable"
 
 
 def relative_of(row: KeyValue) -> Relative:
-    """Read a row. One that is not an object has no relatives."""
+    """Read a row."""
+    if unreadable_reason(row):
+        return _unreadable(row.key)
     is_record = False
     try:
         if row.key.startswith(_PODS):
@@ -89,7 +94,7 @@ def relative_of(row: KeyValue) -> Relative:
         else:
             found = _DECODER.decode(row.value).metadata
     except (msgspec.DecodeError, UnicodeDecodeError):
-        return _NOTHING
+        return _unreadable(row.key)
     return Relative(
         found.uid,
         sys.intern(found.namespace),
@@ -98,6 +103,13 @@ def relative_of(row: KeyValue) -> Relative:
         bool(found.deletion_timestamp),
         is_record,
     )
+
+
+def _unreadable(key: bytes) -> Relative:
+    if key.startswith(_OTHER_ROWS):
+        return Relative()
+    namespace, slash, _ = key.decode(errors="replace").removeprefix(_root_of(key)).partition("/")
+    return Relative(namespace=sys.intern(namespace) if slash else "", is_unreadable=True)
 
 
 class _Relatives(Cache[Relative]):
@@ -115,18 +127,24 @@ class Relations:
         indexes: dict[str, Callable[[Relative], Iterable[str]]] = {
             "owner": lambda one: (owner.uid for owner in one.owners),
             "namespace": lambda one: (one.namespace,) if one.namespace else (),
+            _UNREADABLE: lambda relative: ("",) if relative.is_unreadable else (),
         }
         self.caches = tuple(
             _Relatives(store, KeyRange.prefix(root), view=relative_of, indexes=indexes)
             for root in (_ROOT, _PODS)
         )
         self._catalogue = catalogue or Catalogue()
+        self._is_running = False
 
     async def run(self) -> None:
         """Follow the store until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
-            for cache in self.caches:
-                tasks.create_task(cache.run(), name="relations-cache")
+        self._is_running = True
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for cache in self.caches:
+                    tasks.create_task(cache.run(), name="relations-cache")
+        finally:
+            self._is_running = False
 
     async def wait_until(self, revision: Revision) -> None:
         """Return when all changes up to a revision are known."""
@@ -155,6 +173,23 @@ class Relations:
             for entry in cache.select("owner", uid):
                 if self.knows(entry.row.key):
                     yield entry
+
+    def dependents_by_key(self, key: bytes) -> Iterator[Entry[Relative]]:
+        """Return the objects that name an owner whose uid is unknown. It reads all entries."""
+        name = key.rpartition(b"/")[2].decode(errors="replace")
+        for cache in self.caches:
+            for entry in cache.entries():
+                namespace, owners = entry.view.namespace, entry.view.owners
+                named = (owner for owner in owners if owner.name == name)
+                if any(self.owner_key(owner, namespace) == key for owner in named):
+                    yield entry
+
+    def unreadable(self) -> Iterator[bytes]:
+        """Return the keys of unreadable objects; none while the cache is not kept up to date."""
+        for cache in self.caches if self._is_running else ():
+            for entry in cache.select(_UNREADABLE, ""):
+                if self.knows(entry.row.key):
+                    yield entry.row.key
 
     def content(self, namespace: str) -> Iterator[Entry[Relative]]:
         """Return the objects in a namespace."""

@@ -78,6 +78,20 @@ def released(kind: ResourceKind, item: Object) -> Besides:
     return Besides((), _releases(sorted(_claims(item)))) if kind is SERVICES else NOTHING
 
 
+async def released_by_name(store: Store, kind: ResourceKind, place: tuple[str, str]) -> Besides:
+    """Return the same for an unreadable row: the reservations themselves name their holder."""
+    if kind not in (NODES, SERVICES):
+        return NOTHING
+    holder = "/".join(filter(None, place)).encode()
+    found = await store.range(RangeRequest(range=KeyRange.prefix(_ROOT.encode())))
+    names = [_name_of(row.key) for row in found.kvs if row.value == holder]
+    return Besides((), _releases(names[:_NEW_MAX]))
+
+
+def _name_of(key: bytes) -> str:
+    return key.decode(errors="replace").removeprefix(_ROOT)
+
+
 def _range_of_pods(node: Object, before: Object | None) -> Besides:
     """Return what reserves the range of a node that has just got one."""
     key = _range_key(node)
@@ -110,7 +124,7 @@ async def _taken(store: Store) -> set[str]:
     """Return the names of all reservations."""
     everything = RangeRequest(range=KeyRange.prefix(_ROOT.encode()), keys_only=True)
     found = await store.range(everything)
-    names = {row.key.decode().removeprefix(_ROOT) for row in found.kvs}
+    names = {_name_of(row.key) for row in found.kvs}
     return names | {ADDRESSES.key(address) for address in await used_addresses(store)}
 
 

@@ -17,6 +17,7 @@ import msgspec
 from decube.parts.orchestrator.resources import autoscaler_versions, event_versions, records
 from decube.parts.orchestrator.resources.errors import Refused, not_found
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.unreadable import require_readable
 from decube.parts.orchestrator.schema.reading import Unknown
 from decube.store.types import KeyRange, RangeRequest
 
@@ -115,7 +116,14 @@ def _has_defaults(kind: ResourceKind) -> bool:
 
 
 async def read_row(store: Store, kind: ResourceKind, namespace: str, name: str) -> KeyValue:
-    """Read the row of an object. Raises `Refused`."""
+    """Read the row of an object. Raises `Refused`, also for an unreadable one."""
+    return require_readable(kind, await read_unchecked_row(store, kind, namespace, name))
+
+
+async def read_unchecked_row(
+    store: Store, kind: ResourceKind, namespace: str, name: str
+) -> KeyValue:
+    """Read a row that can be unreadable. Raises `Refused`."""
     found = await store.range(RangeRequest(range=KeyRange(kind.key(namespace, name))))
     if not found.kvs:
         raise not_found(kind, name)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.kit.encryption import UnknownSecret, UnreadableValue
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.store.delegating import DelegatingStore
 from decube.store.types import Delete, Put, RangeRequest, RangeResult, Txn, TxnResult
@@ -90,11 +91,17 @@ class SealedStore(DelegatingStore):
         return msgspec.structs.replace(result, kvs=tuple(map(self.opened, result.kvs)))
 
     def opened(self, row: KeyValue) -> KeyValue:
-        """Return a row with its value as it was written. Raises what `Encryption.decrypt` does."""
+        """Return a row with its value as it was written.
+
+        One that cannot be decrypted stays as it is: an unreadable row, which fails alone.
+        """
         if not row.key.startswith(_ROOT) or not row.value.startswith(_START):
             return row
-        text = row.value[len(_START) : -len(_END)].decode()
-        value = self._encryption.decrypt(text, _FIELD, row.key)
+        text = row.value[len(_START) : -len(_END)].decode(errors="replace")
+        try:
+            value = self._encryption.decrypt(text, _FIELD, row.key)
+        except (UnknownSecret, UnreadableValue):
+            return row
         return msgspec.structs.replace(row, value=value)
 
 

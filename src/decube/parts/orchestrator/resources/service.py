@@ -13,6 +13,7 @@ import msgspec
 from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.resources.accepting import accept
+from decube.parts.orchestrator.resources.admission.nodes import check_node
 from decube.parts.orchestrator.resources.admission.priorities import CLASSES
 from decube.parts.orchestrator.resources.admission.requests import AdmissionRequest
 from decube.parts.orchestrator.resources.admission.reviews import Reviews
@@ -30,12 +31,18 @@ from decube.parts.orchestrator.resources.errors import (
     not_found,
 )
 from decube.parts.orchestrator.resources.expiry import Expiry
+from decube.parts.orchestrator.resources.full_store import (
+    advances_deletion,
+    delete_contents,
+    require_removable,
+)
+from decube.parts.orchestrator.resources.kinds import built_in_kinds
 from decube.parts.orchestrator.resources.metadata import (
     carry_over,
     check_change,
     refuse_invalid,
 )
-from decube.parts.orchestrator.resources.options import WriteOptions, options_object
+from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions, options_object
 from decube.parts.orchestrator.resources.patches.managed.tracking import (
     is_unchanged,
     track_update,
@@ -46,12 +53,13 @@ from decube.parts.orchestrator.resources.rows import decode, encode_change, limi
 from decube.parts.orchestrator.resources.rules.all import rules_of
 from decube.parts.orchestrator.resources.rules.core.priority_classes import SYSTEM_VALUES
 from decube.parts.orchestrator.resources.swapping import Besides, swap
+from decube.parts.orchestrator.resources.unreadable import require_readable
 from decube.parts.orchestrator.resources.versioned_store import as_written, has_old_rows, store_of
 from decube.parts.orchestrator.resources.weights import weight_of
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -59,7 +67,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.known import Known
     from decube.parts.orchestrator.resources.node_leases import NodeLeases
-    from decube.parts.orchestrator.resources.options import DeleteOptions
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, Revision
 
@@ -188,7 +195,7 @@ class Resources:
                 return after if is_finished(after) else await as_written(store, after)
             if found is None:
                 raise not_found(kind, place[1])
-            row = found
+            row = require_readable(kind, found)
         raise conflict(kind, place[1])
 
     async def _write(
@@ -201,9 +208,11 @@ class Resources:
     ) -> int | KeyValue | None:
         """Write a changed object like `swap`, and charge quotas for it. Raises `Refused`."""
         kind = request.kind
+        growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
+        frees_space = isinstance(write, Delete) or advances_deletion(request, growth_bytes)
         async with self._creation.charging.charge(kind, request.item or {}, request.old) as charge:
             both = Besides(besides.compares + charge.compares, besides.writes + charge.writes)
-            found = await swap(store, row, write, both)
+            found = await swap(store, row, write, both, frees_space=frees_space)
             if self._known is not None and isinstance(found, int):
                 self._known.note(kind, found)
                 if charge.compares:
@@ -224,10 +233,11 @@ class Resources:
         reviewed before.
         """
 
-        async def review(item: Object) -> None:
+        async def review(item: Object, *, is_readable: bool = True) -> None:
             if client is None:
                 return
-            if client.user is not None and (reason := _PERMANENT.get((kind.title, name))):
+            reason = _PERMANENT.get((kind.title, name))
+            if reason and client.user is not None and is_readable:
                 raise forbidden(kind, name, reason)
             request = AdmissionRequest(
                 kind=kind,
@@ -237,10 +247,33 @@ class Resources:
                 client=msgspec.structs.replace(client, is_dry_run=bool(options.dry_run)),
                 details=options_object(options),
             )
+            if not is_readable:
+                # Webhooks and policies need the object, and would make the row undeletable.
+                check_node(request)
+                return
             await self._reviews.change(request)
             await self._reviews.check(request)
 
-        return await self._deletion.delete(kind, (namespace, name), options, review)
+        async def prepare_removal(item: Object) -> None:
+            require_removable(kind, item)
+            if kind.title == "namespaces":
+                await self._empty_namespace(name)
+
+        # Other controllers replace pods, which is only safe after their agents have stopped them.
+        can_skip_grace = client is not None and (client.user is not None or client.is_cleanup)
+        return await self._deletion.delete(
+            kind, (namespace, name), options, review, prepare_removal if can_skip_grace else None
+        )
+
+    async def _empty_namespace(self, namespace: str) -> None:
+        """Do the work of the namespace controller, which a full etcd cannot start."""
+
+        def delete(kind: ResourceKind, name: str) -> Awaitable[object]:
+            options = DeleteOptions(propagation_policy="Background")
+            return self.delete(kind, namespace, name, options, WriteOptions(is_cleanup=True))
+
+        kinds = built_in_kinds() if self._known is None else self._known.kinds()
+        await delete_contents(self._store, kinds, namespace, delete)
 
     async def review_part(self, kind: ResourceKind, sent: Object, client: WriteOptions) -> None:
         """Review an eviction or a binding, which changes an object. Raises `Refused`."""

@@ -30,13 +30,22 @@ NOTHING: Final = Besides()
 
 
 async def swap(
-    store: Store, row: KeyValue, write: Operation, besides: Besides = NOTHING
+    store: Store,
+    row: KeyValue,
+    write: Operation,
+    besides: Besides = NOTHING,
+    *,
+    frees_space: bool = False,
 ) -> int | KeyValue | None:
-    """Write if the row is unchanged, and return the revision; else return the current row."""
+    """Write if the row is unchanged, and return the revision; else return the current row.
+
+    A write that `frees_space` is a step of a deletion, which a full store accepts too.
+    """
     read = RangeRequest(range=KeyRange(row.key))
     compares = (is_at(row.key, row.mod_revision), *besides.compares)
     writes = (write, *besides.writes)
-    answer = await store.txn(Txn(compares=compares, success=writes, failure=(read,)))
+    request = Txn(compares=compares, success=writes, failure=(read,), beyond_quota=frees_space)
+    answer = await store.txn(request)
     return answer.revision if answer.succeeded else row_in(answer.results)
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.orchestrator.resources.rows import encode, is_in_version
+from decube.parts.orchestrator.resources.unreadable import unreadable_reason
 from decube.store.delegating import DelegatingStore
 from decube.store.types import Put, RangeResult, Txn, TxnResult
 
@@ -53,7 +54,7 @@ async def rows_in_version(
     """Return rows of a kind with their objects in its version. Raises `Refused`."""
     if kind.custom is None or kind.custom.conversion is None:
         return rows
-    old = [row for row in rows if not is_in_version(kind, row.value)]
+    old = [row for row in rows if not (is_in_version(kind, row.value) or unreadable_reason(row))]
     if not old:
         return rows
     items = [msgspec.json.decode(row.value) for row in old]

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final, Literal, TypeVar
 import msgspec
 import structlog
 
-from decube.kit.errors import Invalid
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.scheduler.budgets import Budget
 from decube.parts.orchestrator.scheduler.cluster import Placed
@@ -22,6 +21,7 @@ from decube.parts.orchestrator.scheduler.stored_volumes import (
     StorageCapacity,
     StorageClass,
 )
+from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.kinds import ResourceKind
@@ -64,14 +64,17 @@ class Follower:
     it is being written. Older versions of these pods mean nothing.
     """
 
-    def __init__(self, cluster: Cluster, queue: Queue) -> None:
+    def __init__(
+        self, cluster: Cluster, queue: Queue, status: ControllerStatus | None = None
+    ) -> None:
+        self._status = status or ControllerStatus()
         self._cluster = cluster
         self._queue = queue
         self._demands = Demands()
         self.assumed: dict[Place, int] = {}
 
     def apply(self, kind: ResourceKind, key: bytes, row: KeyValue | None) -> None:
-        """Apply the new version of an object; None if it is gone."""
+        """Apply the new version of an object; None if it is gone. A malformed one is skipped."""
         place = kind.identity(key)
         try:
             if kind is PODS:
@@ -86,9 +89,11 @@ class Follower:
             else:
                 labels = None if row is None else _NODE.decode(row.value).metadata.labels
                 self._cluster.tallies.set_namespace(place[1], labels)
-        except (msgspec.DecodeError, Invalid, ValueError, KeyError) as error:
-            # One object with wrong fields must not keep all others from being scheduled.
+        except Exception as error:  # noqa: BLE001 - all other pods must still be scheduled
             _log.warning("an object cannot be used", kind=kind.kind, name=place, error=str(error))
+            self._status.record_error((kind.resource, *place), error)
+        else:
+            self._status.record_success((kind.resource, *place))
 
     def _set_storage(self, kind: ResourceKind, place: Place, row: KeyValue | None) -> None:
         known, value = self._cluster.volumes, None if row is None else row.value

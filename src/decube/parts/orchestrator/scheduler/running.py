@@ -14,10 +14,13 @@ from decube.parts.orchestrator.resources.event_recording import EventRecorder
 from decube.parts.orchestrator.scheduler.cluster import Cluster
 from decube.parts.orchestrator.scheduler.following import KINDS, PODS, SCHEDULER, Follower
 from decube.parts.orchestrator.scheduler.queue import Queue
-from decube.parts.orchestrator.scheduler.rounds import Decisions, Round
+from decube.parts.orchestrator.scheduler.rounds import Decisions, Failure, Round
 from decube.parts.orchestrator.scheduler.writing import Writer
+from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
     from decube.parts.orchestrator.resources.kinds import ResourceKind
@@ -34,7 +37,14 @@ _log = structlog.get_logger("decube.scheduler")
 class Scheduler:
     """One running scheduler."""
 
-    def __init__(self, resources: Resources, feeds: Feeds, clock: Clock) -> None:
+    def __init__(
+        self,
+        resources: Resources,
+        feeds: Feeds,
+        clock: Clock,
+        status: ControllerStatus | None = None,
+    ) -> None:
+        self._status = status or ControllerStatus()
         self._feeds = feeds
         self._clock = clock
         self._events = EventRecorder(resources, clock, SCHEDULER)
@@ -48,7 +58,7 @@ class Scheduler:
                 for kind in KINDS:
                     await self._feeds.of(kind).cache.wait_until_loaded()
                 try:
-                    await _Session(self._feeds, self._clock, self._writer).run()
+                    await _Session(self._feeds, self._clock, self._writer, self._status).run()
                 except* Compacted:
                     _log.info("the scheduler reads all pods again")
 
@@ -56,12 +66,16 @@ class Scheduler:
 class _Session:
     """The scheduler while it sees all changes."""
 
-    def __init__(self, feeds: Feeds, clock: Clock, writer: Writer) -> None:
+    def __init__(
+        self, feeds: Feeds, clock: Clock, writer: Writer, status: ControllerStatus
+    ) -> None:
+        self._status = status
+        status.failing.clear()
         self._feeds = feeds
         self._writer = writer
         self._cluster = Cluster()
         self._queue = Queue(clock)
-        self._follower = Follower(self._cluster, self._queue)
+        self._follower = Follower(self._cluster, self._queue, status)
         self._decisions = Decisions(self._cluster)
         self._changed = asyncio.Event()
         self._woken = (0, 0)
@@ -126,15 +140,23 @@ class _Session:
         await self._write(found)
 
     def _decide_one(self, pod: Waiting) -> Round:
+        return self._isolated([pod], lambda: self._decisions.one(pod))
+
+    def _isolated(self, pods: list[Waiting], decide: Callable[[], Round]) -> Round:
+        """Return a decision. After an error, only these pods stay without a node."""
         try:
-            return self._decisions.one(pod)
-        except Exception:  # noqa: BLE001 - one pod must not keep all others from being scheduled
-            _log.exception("a pod cannot be scheduled", pod="/".join(pod.place))
-            self._queue.park(pod)
-            return Round()
+            return decide()
+        except Exception as error:  # noqa: BLE001 - all other pods must still be scheduled
+            _log.exception("a pod cannot be scheduled", pods=["/".join(pod.place) for pod in pods])
+            for pod in pods:
+                self._cluster.remove(pod.place)
+            self._status.errors += 1
+            message = f"the scheduler failed for this pod: {error!r}"
+            return Round(failures=[Failure(pod, message) for pod in pods])
 
     async def _decide_group(self, namespace: str, group: str) -> None:
-        found = self._decisions.group(self._queue.take_group(namespace, group))
+        pods = self._queue.take_group(namespace, group)
+        found = self._isolated(pods, lambda: self._decisions.group(pods))
         self._follower.assume(found.bindings)
         await self._write(found, together=True)
 

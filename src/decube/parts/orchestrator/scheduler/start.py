@@ -16,9 +16,15 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
     from decube.parts.orchestrator.resources.selection import View
     from decube.parts.orchestrator.resources.service import Resources
+    from decube.reconcile.supervisor import ControllerStatus
 
 
-async def run_scheduler(resources: Resources, feeds: Feeds, clock: Clock) -> None:
+async def run_scheduler(
+    resources: Resources,
+    feeds: Feeds,
+    clock: Clock,
+    status: ControllerStatus | None = None,
+) -> None:
     """Choose nodes for pods until cancelled. Only the leader may run it."""
     async with asyncio.TaskGroup() as tasks:
         waiting = [
@@ -32,7 +38,7 @@ async def run_scheduler(resources: Resources, feeds: Feeds, clock: Clock) -> Non
     await asyncio.to_thread(import_module, "decube.parts.orchestrator.scheduler.running")
     from decube.parts.orchestrator.scheduler.running import Scheduler  # noqa: PLC0415
 
-    await Scheduler(resources, feeds, clock).run()
+    await Scheduler(resources, feeds, clock, status).run()
 
 
 async def _wait_for_first(cache: Cache[View]) -> None:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
 
 MAPS = kind_of("v1", "ConfigMap")
-DELETED = {"deletionTimestamp": "2026-01-01T00:00:00Z"}
+DELETED = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}
 
 
 def item(name: str, *owners: str, **metadata: object) -> dict[str, Any]:

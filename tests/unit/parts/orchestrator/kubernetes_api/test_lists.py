@@ -10,6 +10,7 @@ from tests.support.stores import embedded
 
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.listing import PIECE_BYTES, Listing, ListQuery
+from decube.parts.orchestrator.resources.rows import encode
 from decube.parts.orchestrator.resources.selection import read_selection
 from decube.store.types import Put, Revision, Txn
 
@@ -57,16 +58,18 @@ async def test_a_long_list_is_in_memory_only_in_pieces(api: OwnApi, store: Store
 
 async def test_large_objects_after_small_ones_are_read_in_pieces(store: Store) -> None:
     """The number of objects in a piece followed from the sizes of those before."""
-    values = [b"{}"] * 200 + [b"x" * len(TEXT)] * len(NAMES)
-    keys = [MAP.key("default", f"{number:03}") for number in range(len(values))]
-    for key, value in zip(keys, values, strict=True):
+    texts = [""] * 200 + [TEXT] * len(NAMES)
+    keys = [MAP.key("default", f"{number:03}") for number in range(len(texts))]
+    for key, text in zip(keys, texts, strict=True):
+        metadata = {"namespace": "default", "name": MAP.identity(key)[1], "uid": "1"}
+        value = encode(MAP, {"metadata": metadata, "data": {"text": text}})
         await store.txn(Txn(success=(Put(key, value),)))
     listing = Listing(store, MAP, ListQuery(selection=read_selection(MAP, "", "")))
     found = []
     while not listing.is_complete:
         rows = await listing.next()
         found += [row.key for row in rows]
-        assert sum(len(row.value) for row in rows) <= PIECE_BYTES + 8 * len(TEXT)
+        assert sum(len(row.value) for row in rows) <= PIECE_BYTES + 8 * len(value)
     assert found == keys
 
 

@@ -39,7 +39,7 @@ class Cluster:
 
     async def put(self, kind: ResourceKind, namespace: str, name: str, **item: object) -> None:
         metadata = {"namespace": namespace, "name": name, "labels": item.pop("labels", {})}
-        value = encode(kind, {"metadata": metadata, **item})
+        value = encode(kind, {"metadata": {**metadata, "uid": name}, "spec": {}, **item})
         await self._store.txn(Txn(success=(Put(kind.key(namespace, name), value),)))
 
     async def delete(self, kind: ResourceKind, namespace: str, name: str) -> None:

@@ -46,7 +46,10 @@ async def write(store: Store, namespace: str, numbers: range) -> int:
     puts = []
     for number in numbers:
         name = f"map-{number:02}"
-        item = {"metadata": {"namespace": namespace, "name": name}, "data": {"text": TEXT}}
+        item = {
+            "metadata": {"namespace": namespace, "name": name, "uid": name},
+            "data": {"text": TEXT},
+        }
         puts.append(Put(MAP.key(namespace, name), encode(MAP, item)))
     return (await store.txn(Txn(success=tuple(puts)))).revision
 

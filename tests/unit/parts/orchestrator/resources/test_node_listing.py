@@ -33,7 +33,7 @@ async def store() -> AsyncIterator[Store]:
 
 async def write(store: Store, namespace: str, name: str, node: str, text: str = "") -> int:
     spec = {"nodeName": node, "containers": [{"name": "a"}], "text": text}
-    item = {"metadata": {"namespace": namespace, "name": name}, "spec": spec}
+    item = {"metadata": {"namespace": namespace, "name": name, "uid": name}, "spec": spec}
     put = Put(POD.key(namespace, name), encode(POD, item))
     return (await store.txn(Txn(success=(put,)))).revision
 

@@ -8,8 +8,9 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.kit.clock import SystemClock
-from decube.kit.encryption import Encryption, UnknownSecret, UnreadableValue
+from decube.kit.encryption import Encryption
 from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.feeds import Feed
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.options import WriteOptions
@@ -35,12 +36,12 @@ async def test_only_the_orchestrator_can_read_a_secret() -> None:
         stored = (await store.range(RangeRequest(range=KeyRange.prefix(b"/decube/")))).kvs
         assert not any(b"password" in row.value or b"aHVudGVyMg" in row.value for row in stored)
         other = Resources(sealed(store, "y" * 32), SystemClock(), RandomIds())
-        with pytest.raises(UnknownSecret):
+        with pytest.raises(Refused, match="cannot be decrypted"):
             await other.get(SECRETS, "default", "a")
         copied = SECRETS.key("default", "b")
         row = next(row for row in stored if row.key.startswith(SECRETS.root.encode()))
         await store.txn(Txn(success=(Put(copied, row.value),)))
-        with pytest.raises(UnreadableValue):
+        with pytest.raises(Refused, match="cannot be decrypted"):
             await resources.get(SECRETS, "default", "b")
 
 

@@ -69,13 +69,20 @@ def _row(
     decoder = _COMPLETE if is_complete else SHOWN_OF_PODS
     item = decode(kind, row.value, row.mod_revision, decoder)
     shown = stored_event(item) if kind.group == GROUP else item
-    line: dict[str, Any] = {"cells": [column.cell(shown, now) for column in columns]}
+    line: dict[str, Any] = {"cells": [_cell(column, shown, now) for column in columns]}
     if include == "Object":
         line["object"] = item
     elif include != "None":
         item["metadata"].pop("managedFields", None)
         line["object"] = partial(item)
     return line
+
+
+def _cell(column: Column, item: Object, now: datetime) -> object:
+    try:
+        return column.cell(item, now)
+    except Exception:  # noqa: BLE001 - one malformed field must not fail the table
+        return "<invalid>"
 
 
 def partial(item: Object) -> Object:

@@ -1,0 +1,206 @@
+"""Stored objects of every kind are damaged at random, and everything else keeps working."""
+
+from __future__ import annotations
+
+import json
+import random  # noqa: TID251 - repeatable
+import traceback
+import uuid
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import pytest
+from structlog.testing import capture_logs
+from tests.support.api_servers import Request
+from tests.support.control_plane import new_control_plane
+from tests.support.controllers import world_of
+from tests.support.effort import EFFORT
+from tests.support.sample_objects import contents, kind_named, sample
+
+from decube.parts.orchestrator.controllers.all import planners
+from decube.parts.orchestrator.resources.kinds import built_in_kinds
+from decube.parts.orchestrator.resources.rows import decode, encode
+from decube.parts.orchestrator.resources.unreadable import unreadable_reason
+from decube.parts.orchestrator.schema.reading import Unknown, read
+from decube.parts.orchestrator.schema.types import type_of
+from decube.store.types import KeyValue, Revision
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.control_plane import ControlPlane
+
+    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
+
+pytestmark = pytest.mark.effort
+
+_COPIES = 6
+_KINDS = [k for k in built_in_kinds() if "watch" in k.verbs and k is kind_named(k.kind)]
+_LIMITING = ("LimitRange", "ResourceQuota")
+"""Valid ones with other values reject pods, so they have their own namespace."""
+_NOT_OBJECTS = (b"", b"\xff", b"[]", b"null", b"{}", b'{"metadata":{"name":"other","uid":"1"}}')
+_TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
+
+
+def _paths(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:  # noqa: ANN401
+    if isinstance(value, dict | list):
+        for step in value if isinstance(value, dict) else range(len(value)):
+            yield (*path, step)
+            yield from _paths(value[step], (*path, step))
+
+
+def _damages(kind: ResourceKind, item: Object, name: str, uid: str) -> Iterator[bytes]:
+    """Return all copies with one field removed, or with another type or value."""
+    metadata = {**item["metadata"], "name": name, "uid": uid}
+    metadata.pop("managedFields", None)
+    intact = encode(kind, {**item, "metadata": metadata})
+    for *parents, last in _paths(json.loads(intact)):
+        for damage in ("removed", "value", "type"):
+            parent = damaged = json.loads(intact)
+            for step in parents:
+                parent = parent[step]
+            old = parent[last]
+            if damage == "removed":
+                del parent[last]
+            elif damage == "value":
+                parent[last] = {str: "lots", int: -1, list: [], dict: {}}.get(type(old))
+            else:
+                parent[last] = 1 if isinstance(old, str) else None
+            yield msgspec.json.encode(damaged)
+
+
+def _originals(plane: ControlPlane, kind: ResourceKind) -> list[Object]:
+    """Return the stored objects of a kind, or else an empty one."""
+    metadata = {"namespace": "default"} if kind.is_namespaced else {}
+    empty = read({"metadata": metadata}, type_of(kind.api_version, kind.kind), Unknown())
+    found = sorted(plane.all(kind.kind), key=lambda item: item["metadata"]["name"])
+    return found or [empty]
+
+
+async def _run_samples(plane: ControlPlane, name: str) -> None:
+    """Create an object of each kind, and wait until its controllers have acted."""
+    for kind in contents(name):
+        await plane.create(sample(kind, name, name if kind in _LIMITING else "default"))
+
+    def status(kind: str) -> Object:
+        return next((item.get("status", {}) for item in plane.all(kind, name)), {})
+
+    def scheduled(label: str) -> bool:
+        pods = [pod for pod in plane.all("Pod", name) if "nodeName" in pod["spec"]]
+        return any(label in pod["metadata"].get("labels", {}).values() for pod in pods)
+
+    expected = {
+        "a pod range": lambda: any("podCIDR" in n["spec"] for n in plane.all("Node", name)),
+        "pods have nodes": lambda: all(scheduled(name + end) for end in ("", "-rs", "-rc", "-ds")),
+        "the claim is bound": lambda: status("PersistentVolumeClaim").get("phase") == "Bound",
+        "the StatefulSet has a pod": lambda: status("StatefulSet").get("replicas"),
+        "the Job has a pod": lambda: status("Job").get("active"),
+        "the definition is served": lambda: plane.feeds.catalogue.named(
+            "example.com", name.title()
+        ),
+        "the Service has endpoints": lambda: plane.all("EndpointSlice", name),
+        "the quota is counted": lambda: status("ResourceQuota").get("used"),
+        "the budget is counted": lambda: status("PodDisruptionBudget").get("observedGeneration"),
+        "the autoscaler has run": lambda: status("HorizontalPodAutoscaler").get("conditions"),
+    }
+    for what, holds in expected.items():
+        await plane.until(holds, what)
+
+
+def _url(kind: ResourceKind, namespace: str = "") -> str:
+    scope = f"/namespaces/{namespace}" if namespace else ""
+    return f"/{'apis' if kind.group else 'api'}/{kind.api_version}{scope}/{kind.resource}"
+
+
+async def _damage(plane: ControlPlane, rng: random.Random) -> list[tuple[ResourceKind, bytes]]:
+    """Store damaged copies of the objects of every kind, and return their keys."""
+    rows = []
+    for kind in _KINDS:
+        await plane.feeds.begin(kind)
+        originals = _originals(plane, kind)
+        for number in range(_COPIES + 1):
+            item, name = rng.choice(originals), f"bad{number}"
+            if kind.kind == "CustomResourceDefinition":
+                name += ".example.com"
+            uid = str(uuid.UUID(int=rng.getrandbits(128)))
+            value = rng.choice(list(_damages(kind, item, name, uid) if number else _NOT_OBJECTS))
+            rows.append((kind, kind.key(item["metadata"].get("namespace", ""), name), value))
+    for _, key, value in rows:
+        await plane.put(key, value)
+    return [(kind, key) for kind, key, _ in rows]
+
+
+@pytest.fixture(autouse=True)
+def _without_log() -> Iterator[None]:
+    """Hundreds of formatted tracebacks would take most of the time."""
+    with capture_logs():
+        yield
+
+
+@pytest.mark.parametrize("seed", range(2 * EFFORT))
+async def test_damaged_objects_fail_alone(seed: int) -> None:
+    """A Node without spec stopped all controllers, and a row that was not JSON failed its list."""
+    async with new_control_plane() as plane:
+        await _run_samples(plane, "first")
+        damaged = await _damage(plane, random.Random(seed))  # noqa: S311 - not a secret
+        await _run_samples(plane, "second")
+
+        for kind in _KINDS:
+            for accept in ("application/json", _TABLE):
+                listed = await plane.api.answer(Request("GET", _url(kind), accept=accept))
+                assert listed.status == 200, (kind.title, listed.item)
+        for path in ("/apis", "/openapi/v3", "/openapi/v3/apis/example.com/v1"):
+            assert (await plane.api.answer(Request("GET", path))).status == 200, path
+        pod = sample("Pod", "limited", "first")
+        created = await plane.api.answer(Request("POST", _url(kind_named("Pod"), "first"), pod))
+        assert created.status in (201, 403), created.item
+        problems = plane.supervisor.problems()
+        assert not [problem for problem in problems if "restarts" in problem]
+        assert "unreadable objects: " in plane.health.problem()
+
+        for kind, key in damaged:
+            namespace, name = kind.identity(key)
+            path = f"{_url(kind, namespace)}/{name}?gracePeriodSeconds=0"
+            deleted = await plane.api.answer(Request("DELETE", path))
+            assert deleted.status in (200, 404), (key, deleted.item)
+        await plane.until(lambda: not plane.feeds.unreadable(), "no unreadable row is left")
+
+
+def _failures(plane: ControlPlane, items: list[Object], kind: ResourceKind) -> Iterator[str]:
+    """Plan for the objects named `second`, and return where that fails."""
+    world = world_of(plane.clock.now(), *items)
+    for planner in planners(plane.feeds, ""):
+        for item in world.all(planner.kind) if kind in (planner.kind, *planner.uses) else ():
+            try:
+                if item["metadata"]["name"].startswith("second"):
+                    planner.plan(item, world)
+            except Exception as error:  # noqa: BLE001 - all of them are reported together
+                frame = traceback.extract_tb(error.__traceback__)[-1]
+                yield f"{type(planner).__name__}, by a {kind.kind}: {error!r} in {frame.name}"
+
+
+async def test_no_damage_fails_the_plan_of_an_unrelated_object() -> None:
+    """One definition without a status kept all others from being served."""
+    async with new_control_plane() as plane:
+        for name in ("first", "second"):
+            await _run_samples(plane, name)
+        await plane.create(sample("PersistentVolumeClaim", "second-waiting"))
+        await plane.create(sample("PersistentVolume", "first-free"))
+        await plane.until(
+            lambda: "Available" in str(plane.all("PersistentVolume", "first-free")), "a free volume"
+        )
+        used = {
+            kind for planner in planners(plane.feeds, "") for kind in (planner.kind, *planner.uses)
+        }
+        intact = [item for kind in used for item in plane.all(kind.kind, "second")]
+        originals = [item for kind in used for item in plane.all(kind.kind, "first")]
+    failures: set[str] = set()
+    rng = random.Random(0)  # noqa: S311 - not a secret
+    for item in sorted(originals, key=lambda item: (item["kind"], item["metadata"]["name"])):
+        kind, metadata = kind_named(item["kind"]), item["metadata"]
+        key = kind.key(metadata.get("namespace", ""), metadata["name"])
+        values = list(_damages(kind, item, metadata["name"], metadata["uid"]))
+        for value in rng.sample(values, min(len(values), 30 * EFFORT)):
+            if not unreadable_reason(KeyValue(key, value, Revision(1), Revision(1), 1)):
+                failures.update(_failures(plane, [*intact, decode(kind, value, 1)], kind))
+    assert not failures, "\n".join(sorted(failures))
