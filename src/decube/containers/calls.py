@@ -25,7 +25,12 @@ _KINDS: Final[Mapping[grpc.StatusCode, type[DecubeError]]] = {
 
 def connect(socket: Path) -> grpc.aio.Channel:
     """Return a connection that begins with the first call, and again after a restart."""
-    options = (("grpc.max_reconnect_backoff_ms", 1000), ("grpc.enable_http_proxy", 0))
+    options = (
+        ("grpc.max_reconnect_backoff_ms", 1000),
+        ("grpc.enable_http_proxy", 0),
+        # One response lists all pods of a node, each with up to 256 KiB of annotations.
+        ("grpc.max_receive_message_length", 128 << 20),
+    )
     return grpc.aio.insecure_channel(f"unix://{socket.absolute()}", options)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -59,6 +60,16 @@ async def test_output_exit_code_and_environment(runtime: ContainerRuntime, tmp_p
     script = "echo $NAME; printf 'no end'; exit 3"
     ended, log = await run(runtime, tmp_path, "sh", "-c", script, environment={"NAME": "Ann\nB"})
     assert (ended, log) == (Exit(3, is_out_of_memory=False, message=""), b"Ann B\nno end")
+
+
+async def test_pods_with_large_annotations_are_listed(
+    runtime: ContainerRuntime, tmp_path: Path
+) -> None:
+    """A list above gRPC's default of 4 MiB failed, so that an agent saw none of its pods."""
+    pod = replace(pod_in(tmp_path), annotations={"a": "x" * 1_500_000})
+    for number in range(3):
+        await runtime.run_pod(replace(pod, uid=str(number)))
+    assert len(await runtime.pods({})) == 3
 
 
 async def test_limits_and_protections(runtime: ContainerRuntime, tmp_path: Path) -> None:
