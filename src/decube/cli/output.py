@@ -30,10 +30,10 @@ def as_json(value: Any, *, indent: int | None = None) -> str:  # noqa: ANN401 - 
 
 def as_yaml(value: Any) -> str:  # noqa: ANN401 - what JSON holds
     """Return a YAML document that standard output can encode."""
-    import yaml
+    from decube.kit.manifest_yaml import to_yaml
 
-    text: str = yaml.safe_dump(value, sort_keys=False, allow_unicode=True)
-    return text if can_print(text) else str(yaml.safe_dump(value, sort_keys=False))
+    text = to_yaml(value, allow_unicode=True)
+    return text if can_print(text) else to_yaml(value, allow_unicode=False)
 
 
 def print_object(value: Any, output: str) -> None:  # noqa: ANN401 - what JSON holds

@@ -11,6 +11,8 @@ import re
 import struct
 from typing import Any, Final
 
+import yaml
+
 from decube.kit.document_limits import DIGITS_MAX, abridged
 from decube.kit.go_base64 import decode_base64
 from decube.kit.yaml_events import TAG
@@ -101,6 +103,22 @@ def _float_key(number: float) -> str:
 
 
 KUBECTL: Final = Dialect(_value, _key, is_go=True)
+
+
+class _Dumper(yaml.SafeDumper):
+    """Also quotes the texts that only kubectl reads as another type, such as `y` and `1e3`."""
+
+    def represent_text(self, text: str) -> yaml.ScalarNode:
+        style = None if type(_plain(text)) is str else "'"
+        return self.represent_scalar(f"{TAG}str", text, style)
+
+
+_Dumper.add_representer(str, _Dumper.represent_text)
+
+
+def to_yaml(value: Any, *, allow_unicode: bool) -> str:  # noqa: ANN401 - any JSON
+    """Return YAML that has the same meaning for kubectl and in YAML 1.1."""
+    return yaml.dump(value, Dumper=_Dumper, sort_keys=False, allow_unicode=allow_unicode)
 
 
 def list_items(document: dict[str, Any]) -> list[Any] | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.kit.manifest_yaml import KUBECTL
+from decube.kit.manifest_yaml import KUBECTL, list_items, to_yaml
 from decube.kit.yaml_documents import parse_documents
 
 
@@ -37,3 +37,18 @@ def test_a_plain_value_has_the_type_that_kubectl_reads(text: str, value: object)
 def test_keys_are_resolved_and_printed() -> None:
     (found,) = parse_documents("{8080: a, on: b, <<: {1.10: c}}", KUBECTL)
     assert found == {"8080": "a", "true": "b", "1.1": "c"}
+
+
+def test_items_of_a_typed_list_get_its_kind() -> None:
+    """An API server lists them without one, and `decube apply` refused that."""
+    listed = {"apiVersion": "v1", "kind": "ConfigMapList", "items": [{"data": {}}]}
+    assert list_items(listed) == [{"apiVersion": "v1", "kind": "ConfigMap", "data": {}}]
+    assert list_items({"kind": "List", "items": None}) == []
+    assert list_items({"kind": "AllowList", "spec": {}}) is None
+
+
+def test_printed_texts_are_read_as_texts() -> None:
+    """PyYAML prints `y`, `1e3` and `08` without quotes."""
+    texts = {text: text for text in ("y", "N", "1e3", "08", "0o7", "22:22", "2026-01-01", "", "<<")}
+    printed = to_yaml(texts, allow_unicode=True)
+    assert parse_documents(printed, KUBECTL) == parse_documents(printed) == [texts]
