@@ -72,3 +72,12 @@ def test_any_text_is_parsed_or_refused_with_a_valid_position(text: str) -> None:
         position = refused.details["position"]
         assert isinstance(position, int)
         assert 0 <= position <= len(text)
+
+
+@given(SELECTORS, LABELS)
+def test_a_long_selector_matches_like_a_short_one(
+    selector: Selector, labels: dict[str, str]
+) -> None:
+    """It has an index, because each requirement was tried for each object."""
+    long = Selector(selector.requirements * 40)
+    assert long.matches(labels) == selector.matches(labels)

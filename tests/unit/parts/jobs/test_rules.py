@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import msgspec
 import pytest
+from tests.support.cost import cpu_ratio
 
 from decube.access.users import ADMINISTRATORS, AUTHENTICATED, User
 from decube.kit.errors import Invalid
+from decube.kit.offload import LARGE
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
-from decube.parts.jobs.definitions.rules import check_job, may_run
+from decube.parts.jobs.definitions.rules import check_job, may_run, parameters_weight
 from decube.parts.jobs.types import Job, JobSpec
 
 
@@ -92,3 +95,20 @@ def test_a_member_of_one_group_may_run_a_job() -> None:
     assert may_run(limited, user(ADMINISTRATORS))
     assert not may_run(limited, user("sales"))
     assert may_run(job(), user())
+
+
+async def test_choices_are_checked_in_linear_time() -> None:
+    """Each choice was searched among all choices."""
+
+    async def check(size: int) -> None:
+        check_job(job(env_vars=args(choices=[f"c{number:06}" for number in range(size)])))
+
+    assert await cpu_ratio(partial(check, 1000), partial(check, 10_000), wanted_below=25) < 25
+
+
+def test_compiling_a_pattern_leaves_the_loop_once() -> None:
+    """The patterns of one job blocked it for seconds."""
+    published = job(env_vars=args(pattern="first-use-[0-9]+", default="first-use-1"))
+    assert parameters_weight(published.spec) >= LARGE
+    check_job(published)
+    assert parameters_weight(published.spec) < LARGE

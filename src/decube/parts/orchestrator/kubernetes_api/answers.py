@@ -87,6 +87,7 @@ def warning_headers(warnings: Iterable[str]) -> Headers:
             break
         left -= len(warning)
         text = warning.replace("\\", "\\\\").replace('"', '\\"')
-        printable = "".join(mark if mark.isprintable() else "?" for mark in text)
-        headers.append((b"warning", f'299 - "{printable}"'.encode()))
+        if not text.isprintable():
+            text = "".join(mark if mark.isprintable() else "?" for mark in text)
+        headers.append((b"warning", f'299 - "{text}"'.encode()))
     return headers

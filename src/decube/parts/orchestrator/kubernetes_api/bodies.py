@@ -9,7 +9,7 @@ import msgspec
 
 from decube.kit.document_limits import TooLarge
 from decube.kit.json_documents import check_limits, decode_json
-from decube.kit.offload import HUGE, LARGE, offload, weigh
+from decube.kit.offload import LARGE, offload, weigh
 from decube.kit.text_files import decode
 from decube.parts.orchestrator.resources.errors import Refused, bad_request
 from decube.parts.orchestrator.schema import protobuf
@@ -73,7 +73,7 @@ async def read_body(content: bytes, content_type: str) -> Body:
 
 def patch_weight(body: Body) -> int:
     """Return the weight of a body as a change of an object. Copies can multiply its size."""
-    operations = body.value if isinstance(body.value, list) and body.weight < HUGE else ()
+    operations = body.value if isinstance(body.value, list) and body.weight < LARGE else ()
     has_copy = any(isinstance(step, dict) and step.get("op") == "copy" for step in operations)
     return body.weight + LARGE * has_copy
 

@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
 from decube.parts.orchestrator.kubernetes_api.answers import Answer, Pieces, with_warnings
 from decube.parts.orchestrator.kubernetes_api.tables.answers import partial, table_json
 from decube.parts.orchestrator.resources.rows import answered, decode
 from decube.parts.orchestrator.resources.unreadable import describe
+from decube.parts.orchestrator.resources.weights import weight_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -30,7 +32,7 @@ async def list_answer(
     """Return a list in the form that its client wants. Raises `Refused`."""
     lines = _Lines(kind, request, now)
     rows = await listing.next()
-    head, items = lines.head(), lines.items(rows)
+    head, items = lines.head(), await lines.items(rows)
     warnings = _warnings(kind, listing.unreadable_in_scope())
     if not listing.is_complete:
         return Pieces(_pieces(listing, lines, head, items), warnings=warnings)
@@ -54,7 +56,7 @@ async def _pieces(
     """Return the pieces of a list. Only its end shows how it continues, so the metadata is last."""
     yield b'%b,"%b":[%b' % (_opened(head), lines.name, items)
     while not listing.is_complete:
-        if items := lines.items(await listing.next()):
+        if items := await lines.items(await listing.next()):
             yield b"," + items
     yield b'],"metadata":%b}' % msgspec.json.encode(_metadata(listing))
 
@@ -80,8 +82,15 @@ class _Lines:
             return {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
         return {"kind": self._kind.list_kind, "apiVersion": self._kind.api_version}
 
-    def items(self, rows: list[KeyValue]) -> bytes:
+    async def items(self, rows: list[KeyValue]) -> bytes:
         """Return objects with commas between them."""
+        weight = 0
+        if self._kind.custom is not None and rows:
+            # The defaults of a custom kind are applied at each read.
+            weight = await weight_of(self._kind, max((row.value for row in rows), key=len))
+        return await offload(weight, self._encode, rows)
+
+    def _encode(self, rows: list[KeyValue]) -> bytes:
         kind = self._kind
         if self._form == "Table":
             table = table_json(kind, rows, self._include, self._now)

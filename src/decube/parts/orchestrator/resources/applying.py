@@ -74,7 +74,7 @@ async def apply(
 
 
 def _check(kind: ResourceKind, config: Object) -> None:
-    given = config.get("apiVersion", ""), config.get("kind", "")
+    given = str(config.get("apiVersion", "")), str(config.get("kind", ""))
     if given != (kind.api_version, kind.kind):
         group = given[0] if "/" in given[0] else f"/{given[0]}"
         raise bad_request(f"invalid object type: {group}, Kind={given[1]}")

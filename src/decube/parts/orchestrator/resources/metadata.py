@@ -33,7 +33,10 @@ def generated_name(start: str) -> str:
 
 def place(kind: ResourceKind, item: Object, namespace: str, name: str = "") -> None:
     """Set the namespace, and compare both with those of the URL. Raises `Refused`."""
-    metadata = item.setdefault("metadata", {})
+    if item.get("metadata") is None:
+        item["metadata"] = {}
+    if not isinstance(metadata := item["metadata"], dict):
+        raise bad_request("the metadata of an object is an object")
     given = metadata.get("namespace", "")
     if kind.is_namespaced:
         if given and given != namespace:
