@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.access.guard import ABSENT, Presented
-from decube.access.guarded_mode import is_open
+from decube.access.guarded_mode import is_guarded, is_open
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Unauthenticated
@@ -54,11 +54,6 @@ class RestAccess:
     def __init__(self, guard: Guard, mode: GuardedMode | None = None) -> None:
         self._guard = guard
         self._mode = mode
-
-    @property
-    def is_on(self) -> bool:
-        """Whether access control is on."""
-        return self._guard.is_on
 
     @property
     def keeps_bodies(self) -> bool:
@@ -110,9 +105,12 @@ class RestAccess:
         Raises like `identify` and `authorize`.
         """
         await check_session(scope)
-        if not self._guard.is_on:
-            return
         state = scope["state"]
+        if not self._guard.is_on:
+            wanted = state.get(_WANTED_KEY)
+            if self._mode is not None and wanted is not None and is_guarded(wanted.permission):
+                await _admit(self._mode, scope)
+            return
         if _WANTED_KEY not in state:
             raise Unauthenticated("access control was turned on: send the request again")
         await self.identify(scope, state[HEADERS_KEY])
