@@ -20,6 +20,24 @@ nodes:
   - {name: node-b, ip: 10.0.0.2, port: 10250}
   - {name: node-a, ip: 10.0.0.1, port: 10251}
 """
+OBJECTS = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: full}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [nodes]}]
+  validations: [{expression: "false", message: no new nodes}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: full}
+spec: {policyName: full, validationActions: [Deny]}
+---
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata: {name: node-b, namespace: kube-node-lease}
+"""
 HEARTBEAT = {"name": "node-a", "runtime": "containerd", "version": "0.1.0", "capacity": 10}
 
 
@@ -81,3 +99,16 @@ def test_heartbeats_survive_a_restart(server: Orchestrator) -> None:
         server.ensure_started()
         assert call(server, "/api/v1/nodes") == (200, {"items": [sent, unseen]})
         assert server.kubectl("get", "nodes", "-o", "name").split() == ["node/node-a"]
+
+
+def test_heartbeats_pass_admission_and_spare_nodes_with_agents(server: Orchestrator) -> None:
+    """They skipped policies, and replaced the address and readiness of an agent's node."""
+    with server:
+        server.ensure_started()
+        granted = ("--clusterrole=cluster-admin", "--user=system:anonymous")
+        server.kubectl("create", "clusterrolebinding", "mube", *granted)
+        server.kubectl("apply", "-f", "-", given=OBJECTS)
+        wait_until(lambda: call(server, "/api/v1/nodes")[0] == 200, "the role is in effect")
+        assert "no new nodes" in call(server, "/api/v1/nodes/heartbeat", HEARTBEAT)[1]["error"]
+        refused = call(server, "/api/v1/nodes/heartbeat", {**HEARTBEAT, "name": "node-b"})
+        assert refused == (409, {"error": 'node "node-b" has an agent, which reports its status'})

@@ -22,16 +22,20 @@ from decube.parts.orchestrator.node_registry.nodes import (
 )
 from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.node_leases import LEASES
+from decube.parts.orchestrator.resources.node_leases import NAMESPACE as NODE_LEASES
 from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.answers import Answer
 from decube.serving.rest.permissions import IS_PUBLIC, needs
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
 
+    from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.node_registry.configuration import RegisteredNode, Registry
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.service import Resources
 
 _NODES: Final = kind_of("v1", "Node")
@@ -64,9 +68,10 @@ class RegistryRoutes:
     async def list_nodes(self) -> ASGIApp:
         """Return all registered nodes by name."""
         nodes = [self._registry.nodes[name] for name in sorted(self._registry.nodes)]
-        return _json(_OK, {"items": [self._shown(await self._read(one), one) for one in nodes]})
+        items = [self._shown(await self._read(_NODES, "", node.name), node) for node in nodes]
+        return _json(_OK, {"items": items})
 
-    async def heartbeat(self, scope: Scope, body: RawBody) -> ASGIApp:  # noqa: ARG002
+    async def heartbeat(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Keep that a node is alive."""
         try:
             sent = msgspec.json.decode(body, type=Heartbeat)
@@ -76,27 +81,41 @@ class RegistryRoutes:
         if registered is None:
             text = f'node "{sent.name}" is not registered in apiserver config'
             return _json(_FORBIDDEN, {"error": text})
-        if not await self._read(registered):
-            await self._create(registered)
+        set_object(scope, sent.name)
+        try:
+            node = await self._write_heartbeat(user_of(scope), registered, sent)
+        except Refused as error:
+            return _json(error.code, {"error": error.message})
+        return _json(_ACCEPTED, self._shown(node, registered))
+
+    async def _write_heartbeat(
+        self, user: User, registered: RegisteredNode, sent: Heartbeat
+    ) -> Object:
+        """Write the Node through admission, as this user. Raises `Refused`."""
+        if await self._read(LEASES, NODE_LEASES, sent.name):
+            # A heartbeat would keep a dead node ready, and replace its address and capacity.
+            text = f'node "{sent.name}" has an agent, which reports its status'
+            raise Refused("Conflict", text)
+        if not await self._read(_NODES, "", sent.name):
+            await self._create(user, registered)
         change = partial(
             with_heartbeat, registered=registered, heartbeat=sent, now=self._clock.now()
         )
-        options = WriteOptions(manager=_MANAGER, subresource="status")
-        node = await self._resources.update(_NODES, ("", sent.name), change, options)
-        return _json(_ACCEPTED, self._shown(node, registered))
+        options = WriteOptions(user=user, manager=_MANAGER, subresource="status")
+        return await self._resources.update(_NODES, ("", sent.name), change, options)
 
-    async def _create(self, registered: RegisteredNode) -> None:
+    async def _create(self, user: User, registered: RegisteredNode) -> None:
         try:
-            options = WriteOptions(manager=_MANAGER)
+            options = WriteOptions(user=user, manager=_MANAGER)
             await self._resources.create(_NODES, new_node(registered), options)
         except Refused as error:
             if error.reason != "AlreadyExists":
                 raise
 
-    async def _read(self, registered: RegisteredNode) -> Object:
-        """Return the Node, an empty object if there is none."""
+    async def _read(self, kind: ResourceKind, namespace: str, name: str) -> Object:
+        """Return an object, an empty one if there is none."""
         try:
-            return await self._resources.get(_NODES, "", registered.name)
+            return await self._resources.get(kind, namespace, name)
         except Refused as error:
             if error.reason != "NotFound":
                 raise
