@@ -37,8 +37,6 @@ if TYPE_CHECKING:
 
 _OPEN_RESOURCES: Final = frozenset(
     {
-        # Pods with containers have their own rules; see `parts.pods`.
-        ("", "pods"),
         *((GROUP, name) for name in ("clusters", "leases", "metrics", "nodeinfo")),
         # They only respond that access control is off, which executors wait for.
         *((GROUP, name) for name in ("signedtokens", "signedtokens/verify")),
@@ -53,9 +51,13 @@ _OPEN_PERMISSIONS: Final = frozenset(
         Permission("get", "replication"),
         Permission("get", "snapshots"),
         Permission("list", "snapshots"),
+        *(Permission(verb, "pods", "") for verb in ("create", "get", "list", "watch")),
     }
 )
-_IDENTIFIED: Final = frozenset({(GROUP, "keys"), ("authentication.k8s.io", "selfsubjectreviews")})
+_IDENTIFIED: Final = frozenset(
+    # Only known users change pods with containers; see `parts.pods`.
+    {("", "pods"), (GROUP, "keys"), ("authentication.k8s.io", "selfsubjectreviews")}
+)
 _GRANTABLE: Final = frozenset(
     {Permission("list", "nodes", ""), Permission("update", "nodes/status", "")}
 )

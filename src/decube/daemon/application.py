@@ -36,6 +36,7 @@ from decube.parts.leases.part import LeasesPart
 from decube.parts.leases.service import LEASES
 from decube.parts.maintenance.part import MaintenancePart
 from decube.parts.pods.part import PodsPart
+from decube.parts.pods.real_pods import RealPods
 from decube.parts.pods.service import PODS
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole, any_role
@@ -113,8 +114,9 @@ async def open_application(
     keys = await open_keyring(facts, backend, data_directory)
     mode = GuardedMode(access, store, backend.own, settings, _owner_token(data_directory))
     common = _Common(store, unreadable, data_directory, metrics, kept, access, keys.keyring)
+    real_pods = RealPods(access, is_open=settings.access.insecure_open_routes)
     parts: tuple[Part, ...] = (
-        *_parts(facts, backend, common),
+        *_parts(facts, backend, common, real_pods),
         AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
         LocalAccessPart(access, mode.owner),
     )
@@ -138,6 +140,7 @@ async def open_application(
         orchestrator = await _orchestrator(facts, common)
         orchestrator.part.api.metrics.add_to(metrics)
         metrics.register(orchestrator.part.health)
+        real_pods.writer = orchestrator.part.flat_pods
         parts += (orchestrator.part, orchestrator.connection_details)
     if settings.api.rest.enabled:
         web_sessions = WebSessions(SystemClock(), RandomIds())
@@ -176,7 +179,9 @@ class _Common(NamedTuple):
     keyring: Keyring
 
 
-def _parts(facts: NodeFacts, backend: Backend, common: _Common) -> tuple[Part, ...]:
+def _parts(
+    facts: NodeFacts, backend: Backend, common: _Common, real_pods: RealPods
+) -> tuple[Part, ...]:
     store, unreadable, data_directory, metrics, access, guard, keyring = common
     keys = SnapshotKeys(keyring)
     settings, replication = facts.settings, backend.replication
@@ -201,7 +206,7 @@ def _parts(facts: NodeFacts, backend: Backend, common: _Common) -> tuple[Part, .
     )
     return (
         NodePart(facts, metrics),
-        PodsPart(store, unreadable, guard),
+        PodsPart(store, unreadable, real_pods),
         LeasesPart(store, unreadable),
         snapshots,
         ReplicationPart(store, replication, facts, metrics),

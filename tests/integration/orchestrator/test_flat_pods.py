@@ -122,17 +122,23 @@ def test_a_deleted_namespace_takes_its_records_with_it(server: Orchestrator) -> 
 
 
 def test_the_flat_api_reads_pods_with_containers(server: Orchestrator) -> None:
-    """It could change and delete them without a login."""
     server.kubectl("run", "single", "--image=x", "--labels=app=x")
     found = flat(server, "single")
     assert (found["status"], found["labels"]) == ("Pending", {"app": "x"})
     assert found["updated_at"] == found["created_at"]
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address})
-    for command in (("update", "single", "--status", "x"), ("delete", "single", "--yes")):
-        refused = cli("pods", *command)
-        assert refused.returncode != 0
-        assert "turn on access control" in refused.stderr
-    assert flat(server, "single") == found
+
+
+def test_records_use_no_quota_and_get_no_address(server: Orchestrator) -> None:
+    """Any client of the flat API could use up the pods of a namespace."""
+    server.kubectl("create", "namespace", "limited")
+    decube(server, "pods", "create", "record", "-n", "limited")
+    server.kubectl("create", "quota", "one", "-n", "limited", "--hard=pods=1,count/pods=1")
+    used = "--for=jsonpath={.status.used.pods}=0"
+    server.kubectl("wait", used, "quota/one", "-n", "limited", "--timeout=30s")
+    server.kubectl("run", "real", "-n", "limited", "--image=x")
+    patch = ("--subresource=status", "-p", '{"status":{"podIP":"10.0.0.9"}}')
+    refused = server.kubectl("patch", "pod", "record", "-n", "limited", *patch, is_ok=False)
+    assert "has no addresses" in refused
 
 
 def test_a_node_with_a_record_is_drained(server: Orchestrator) -> None:

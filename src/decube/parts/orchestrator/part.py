@@ -24,6 +24,7 @@ from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.identity.user_certificates import UserCertificates
 from decube.parts.orchestrator.kubernetes_api.app import KubernetesApi
 from decube.parts.orchestrator.kubernetes_api.auditing import Auditing
+from decube.parts.orchestrator.kubernetes_api.flat_pods import FlatPodWriter
 from decube.parts.orchestrator.kubernetes_api.links import Links
 from decube.parts.orchestrator.kubernetes_api.routes import Routes
 from decube.parts.orchestrator.kubernetes_api.tunnels import Tunnels
@@ -111,6 +112,7 @@ class OrchestratorPart(Part):
             readiness=self._readiness,
         )
         self.api = KubernetesApi(routes, Auditing(guard), drain)
+        self.flat_pods = FlatPodWriter(routes.access, resources, self._feeds)
         self.servers = ApiServers(store, self._clock)
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002

@@ -14,10 +14,10 @@ from decube.serving.rest.routes import RestRoutes, RestStreams
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.access.guard import Guard
     from decube.access.permissions import Verb
     from decube.objects.unreadable import UnreadableRows
-    from decube.serving.part import Call
+    from decube.parts.pods.real_pods import RealPods
+    from decube.serving.part import Call, CallWithCaller
     from decube.store.protocol import Store
 
 
@@ -25,9 +25,9 @@ class PodsPart(Part):
     """Pods of a store."""
 
     def __init__(
-        self, store: Store, unreadable: UnreadableRows, guard: Guard | None = None
+        self, store: Store, unreadable: UnreadableRows, real_pods: RealPods | None = None
     ) -> None:
-        self._pods = Pods(store, unreadable, guard)
+        self._pods = Pods(store, unreadable, real_pods)
 
     def rest(self, streams: RestStreams) -> RestRoutes:
         """Return the routes below `/api/v1/pods`."""
@@ -40,12 +40,13 @@ class PodsPart(Part):
 
         pods = PodCalls(self._pods)
 
-        def call(run: Call, verb: Verb, fields: str = "") -> GrpcCall:
+        def call(run: Call | CallWithCaller, verb: Verb, fields: str = "") -> GrpcCall:
             return GrpcCall(
                 run=run,
                 permission=Permission(verb, "pods", ""),
                 namespace=f"{fields}namespace",
                 name="" if verb == "list" else f"{fields}name",
+                gets_caller=verb in ("update", "delete"),
             )
 
         return {

@@ -5,14 +5,16 @@ Namespaces and resource versions are parsed here, so that both APIs have the sam
 
 from __future__ import annotations
 
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from decube.access.guard import Open
+from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Denied
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import (
@@ -22,13 +24,15 @@ from decube.model.names import (
     Namespace,
     check_namespace,
 )
+from decube.model.pod_writes import PodPatch
 from decube.model.resource_versions import parse_resource_version
 from decube.model.selector import EVERYTHING, Selector
 from decube.objects.kind import Kind
 from decube.objects.listing import ListQuery, Page
 from decube.objects.objects import Objects
 from decube.objects.unreadable import UnreadableRows
-from decube.objects.watching import Changes, WatchQuery
+from decube.objects.watching import Change, Changes, WatchQuery
+from decube.parts.pods.real_pods import RealPods
 from decube.parts.pods.types import Pod, PodSpec, PodStatus, check_pod
 from decube.store.local import LocalReads
 
@@ -36,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from contextlib import AbstractAsyncContextManager
 
-    from decube.access.guard import Guard
+    from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.store.protocol import Store
@@ -67,30 +71,51 @@ class PodChange(msgspec.Struct, frozen=True, kw_only=True):
         """Return the pod with these fields set."""
         metadata = pod.metadata
         if self.labels is not UNSET:
-            metadata = msgspec.structs.replace(metadata, labels=self.labels)
+            metadata = replace(metadata, labels=self.labels)
         if self.annotations is not UNSET:
-            metadata = msgspec.structs.replace(metadata, annotations=self.annotations)
+            metadata = replace(metadata, annotations=self.annotations)
         return Pod(
             metadata,
             pod.spec if self.node_name is UNSET else PodSpec(self.node_name, pod.spec.containers),
             pod.status if self.status is UNSET else PodStatus(self.status),
         )
 
+    def as_patch(self) -> PodPatch:
+        """Return this change for the orchestrator."""
+        return PodPatch(
+            labels=None if self.labels is UNSET else self.labels,
+            annotations=None if self.annotations is UNSET else self.annotations,
+            node_name=None if self.node_name is UNSET else self.node_name,
+            phase=None if self.status is UNSET else self.status,
+        )
+
+
+class _RealPodError(Exception):
+    """Stops the write of a record, because the row has a pod with containers."""
+
+    def __init__(self, pod: Pod) -> None:
+        self.pod = pod
+
+
+def _require_record(pod: Pod) -> None:
+    if pod.spec.containers:
+        raise _RealPodError(pod)
+
 
 class Pods:
-    """Pods of one store. Those with containers can only be read while access control is off."""
+    """Pods of one store. It writes only records; `real_pods` has the rules for the others."""
 
     def __init__(
         self,
         store: Store,
         unreadable: UnreadableRows | None = None,
-        guard: Guard | None = None,
+        real_pods: RealPods | None = None,
         *,
         clock: Clock | None = None,
         ids: Ids | None = None,
     ) -> None:
         unreadable = unreadable or UnreadableRows()
-        self._guard = guard or Open()
+        self._real_pods = real_pods or RealPods(Open())
         clock, ids = clock or SystemClock(), ids or RandomIds()
         self._objects = Objects(store, PODS, unreadable, clock=clock, ids=ids)
         self._local = Objects(LocalReads(store), PODS, unreadable, clock=clock, ids=ids)
@@ -103,6 +128,7 @@ class Pods:
             labels=draft.labels,
             annotations=draft.annotations,
         )
+        self._real_pods.check_record_name(metadata.namespace, metadata.name)
         return await self._objects.create(
             Pod(metadata, PodSpec(draft.node_name), PodStatus(draft.status))
         )
@@ -113,7 +139,7 @@ class Pods:
         Raises `NotFound`, `Invalid` and `Corrupt`.
         """
         objects = self._local if local else self._objects
-        return await objects.get(namespace or NAMESPACE_DEFAULT, name)
+        return self._real_pods.shown(await objects.get(namespace or NAMESPACE_DEFAULT, name))
 
     async def list(
         self,
@@ -128,7 +154,7 @@ class Pods:
 
         Raises `Invalid` and `Compacted`.
         """
-        return await (self._local if local else self._objects).list(
+        page = await (self._local if local else self._objects).list(
             ListQuery(
                 namespace=listed_namespace(namespace),
                 selector=selector,
@@ -136,45 +162,51 @@ class Pods:
                 continue_token=continue_token,
             )
         )
+        return replace(page, items=tuple(map(self._real_pods.shown, page.items)))
 
     async def update(
-        self, namespace: str, name: str, change: PodChange, *, resource_version: str = ""
+        self,
+        namespace: str,
+        name: str,
+        change: PodChange,
+        *,
+        resource_version: str = "",
+        user: User = ANONYMOUS,
     ) -> Pod:
         """Change a pod; with `resource_version` only at that version.
 
         Raises `NotFound`, `Conflict`, `Invalid`, `Denied` and `Corrupt`.
         """
+        expected = parse_resource_version(resource_version) if resource_version else None
 
         def changed(pod: Pod) -> Pod:
-            self._check_change(pod)
+            _require_record(pod)
             return change.applied_to(pod)
 
-        return await self._objects.update(
-            namespace or NAMESPACE_DEFAULT,
-            name,
-            changed,
-            expected=parse_resource_version(resource_version) if resource_version else None,
-        )
+        try:
+            return await self._objects.update(
+                namespace or NAMESPACE_DEFAULT, name, changed, expected=expected
+            )
+        except _RealPodError as found:
+            pod = found.pod
+        await self._real_pods.update(user, pod, change.as_patch(), str(expected or ""))
+        return await self.get(namespace, name)
 
-    async def delete(self, namespace: str, name: str, *, resource_version: str = "") -> bool:
+    async def delete(
+        self, namespace: str, name: str, *, resource_version: str = "", user: User = ANONYMOUS
+    ) -> bool:
         """Delete a pod, also an unreadable one. Return whether it existed.
 
         Raises `Conflict`, `Denied` and `Invalid`.
         """
-        return await self._objects.delete(
-            namespace or NAMESPACE_DEFAULT,
-            name,
-            expected=parse_resource_version(resource_version) if resource_version else None,
-            check=self._check_change,
-        )
-
-    def _check_change(self, pod: Pod) -> None:
-        """Refuse to change what runs on a node for users who did not log in."""
-        if pod.spec.containers and not self._guard.is_on:
-            raise Denied(
-                f"pod {pod.metadata.namespace}/{pod.metadata.name} has containers: use kubectl to "
-                "change it, or turn on access control"
+        expected = parse_resource_version(resource_version) if resource_version else None
+        try:
+            return await self._objects.delete(
+                namespace or NAMESPACE_DEFAULT, name, expected=expected, check=_require_record
             )
+        except _RealPodError as found:
+            pod = found.pod
+        return await self._real_pods.delete(user, pod, str(expected or ""))
 
     def watch(
         self, namespace: str, selector: Selector = EVERYTHING, *, resource_version: str = ""
@@ -185,13 +217,26 @@ class Pods:
         pods.
         """
         seen = parse_resource_version(resource_version or "0")
-        return self._objects.watch(
+        watch = self._objects.watch(
             WatchQuery(
                 namespace=listed_namespace(namespace),
                 selector=selector,
                 resource_version=seen or None,
             )
         )
+        return self._shown_changes(watch)
+
+    @asynccontextmanager
+    async def _shown_changes(
+        self, watch: AbstractAsyncContextManager[AsyncIterator[Changes[Pod]]]
+    ) -> AsyncIterator[AsyncIterator[Changes[Pod]]]:
+        def shown(change: Change[Pod]) -> Change[Pod]:
+            return Change(change.type, self._real_pods.shown(change.item))
+
+        async with watch as batches:
+            yield (
+                replace(batch, changes=tuple(map(shown, batch.changes))) async for batch in batches
+            )
 
 
 def listed_namespace(text: str) -> Namespace | None:

@@ -7,8 +7,10 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.access.guard import Open
+from decube.access.users import OWNER
 from decube.kit.errors import Conflict, Denied, Invalid
 from decube.model.resource_versions import parse_resource_version
+from decube.parts.pods.real_pods import RealPods
 from decube.parts.pods.service import PodChange, PodDraft, Pods, listed_namespace
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
@@ -77,25 +79,18 @@ def test_an_invalid_resource_version_is_refused(text: str) -> None:
     assert refused.value.field == "resource_version"
 
 
-async def test_pods_with_containers_change_only_under_access_control() -> None:
-    """A change removed unknown fields in lists, here `blockOwnerDeletion`."""
-    owner = {"apiVersion": "v1", "kind": "A", "name": "a", "uid": "1", "blockOwnerDeletion": True}
-    metadata = {"name": "a", "namespace": "default", "ownerReferences": [owner]}
-    spec = {"containers": [{"name": "a", "image": "b"}], "restartPolicy": "Never"}
-    key = b"/decube/pods/default/a"
+async def test_pods_with_containers_do_not_change_without_the_orchestrator() -> None:
+    """Under access control, a server without the orchestrator wrote them without admission."""
+    pod = {"metadata": {"name": "a", "namespace": "default"}, "spec": {"containers": [{}]}}
+    put = Put(b"/decube/pods/default/a", json.dumps(pod).encode())
     guard = Open()
+    guard.is_on = True
     async with embedded() as store:
-        pods = Pods(store, guard=guard)
-        put = Put(key, json.dumps({"metadata": metadata, "spec": spec}).encode())
+        pods = Pods(store, real_pods=RealPods(guard))
         await store.txn(Txn(success=(put,)))
-        with pytest.raises(Denied, match="access control"):
-            await pods.update("default", "a", PodChange(node_name="n1"))
-        with pytest.raises(Denied, match="access control"):
-            await pods.delete("default", "a")
-        guard.is_on = True
-        await pods.update("default", "a", PodChange(node_name="n1", labels={"b": "c"}))
-        row = (await store.range(RangeRequest(range=KeyRange(key)))).kvs[0]
-        stored = json.loads(row.value)
-        assert stored["spec"] == {**spec, "nodeName": "n1"}
-        assert stored["metadata"]["ownerReferences"] == [owner]
-        assert await pods.delete("default", "a")
+        with pytest.raises(Denied, match="the orchestrator is off"):
+            await pods.update("default", "a", PodChange(node_name="n1"), user=OWNER)
+        with pytest.raises(Denied, match="the orchestrator is off"):
+            await pods.delete("default", "a", user=OWNER)
+        (row,) = (await store.range(RangeRequest(range=KeyRange(put.key)))).kvs
+        assert row.value == put.value

@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.resources.batches import Update, change_many
 from decube.parts.orchestrator.resources.causes import Causes
 from decube.parts.orchestrator.resources.conditions import pod_condition, with_condition
-from decube.parts.orchestrator.resources.errors import Refused, bad_request, invalid, not_found
+from decube.parts.orchestrator.resources.errors import (
+    Refused,
+    bad_request,
+    conflict,
+    invalid,
+    not_found,
+)
+from decube.parts.orchestrator.resources.formats import subdomain
 from decube.parts.orchestrator.resources.kinds import kind_of
 from decube.parts.orchestrator.resources.records import is_record
 from decube.parts.orchestrator.resources.rows import decode, read_row
@@ -52,22 +59,16 @@ async def bind(
     store: Store, place: tuple[str, str], binding: Object, now: str, *, is_dry_run: bool
 ) -> None:
     """Assign a pod as another scheduler wants it. Raises `Refused`."""
-    target, causes = binding.get("target") or {}, Causes()
-    if target.get("kind") not in (None, "", "Node"):
-        causes.unsupported("target.kind", target["kind"], ("Node", "<empty>"))
-    if not target.get("name"):
-        causes.required("target.name")
     name, metadata = place[1], binding.get("metadata", {})
-    if metadata.get("name", name) != name:
-        raise bad_request("name in URL does not match name in Binding object")
-    if causes:
-        raise invalid(kind_of("v1", "Binding"), name, causes)
+    node = _validated_node(name, binding)
 
     def assign(pod: Object) -> Object:
+        if metadata.get("resourceVersion") not in (None, "", pod["metadata"]["resourceVersion"]):
+            raise conflict(PODS, name)
         if reason := refusal(pod, metadata.get("uid", "")):
             text = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
             raise Refused("Conflict", text, name=name, kind="pods/binding")
-        changed = bound(pod, target["name"], now)
+        changed = bound(pod, node, now)
         if metadata.get("annotations"):
             annotations = {**pod["metadata"].get("annotations", {}), **metadata["annotations"]}
             changed["metadata"] = {**pod["metadata"], "annotations": annotations}
@@ -78,3 +79,20 @@ async def bind(
         assign(decode(PODS, row.value, row.mod_revision))
     elif not any(await change_many(store, PODS, [Update(row, assign)])):
         raise not_found(PODS, name)
+
+
+def _validated_node(name: str, binding: Object) -> str:
+    """Return the node to which a Binding assigns the pod of this name. Raises `Refused`."""
+    target, causes = binding.get("target") or {}, Causes()
+    if target.get("kind") not in (None, "", "Node"):
+        causes.unsupported("target.kind", target["kind"], ("Node", "<empty>"))
+    node: str = target.get("name", "")
+    if not node:
+        causes.required("target.name")
+    elif fault := subdomain(node):
+        causes.invalid("target.name", node, fault)
+    if binding.get("metadata", {}).get("name", name) != name:
+        raise bad_request("name in URL does not match name in Binding object")
+    if causes:
+        raise invalid(kind_of("v1", "Binding"), name, causes)
+    return node

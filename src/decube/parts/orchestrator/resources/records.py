@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 ROOT: Final = "/decube/pods/"
 HEAD: Final = b'{"kind":"Pod",'
 """Begins the pods that the Kubernetes API wrote."""
-_PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
+PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
 _UPDATED: Final = "updateTimestamp"
 
 
@@ -65,7 +65,7 @@ def encode_record(record: Object, before: bytes, now: str) -> bytes:
 
 def _shown_phase(status: dict[str, Any]) -> str:
     phase = status.get("phase")
-    return phase if phase in _PHASES else "Unknown"
+    return phase if phase in PHASES else "Unknown"
 
 
 async def namespaces_of_pods(store: Store) -> list[str]:

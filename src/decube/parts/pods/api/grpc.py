@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from decube.model.metadata import ObjectMeta
     from decube.parts.pods.service import Pods
     from decube.parts.pods.types import Pod
+    from decube.serving.caller import Caller
 
 CHANGEABLE = ("status", "node_name", "labels", "annotations")
 """The fields that an update can change."""
@@ -68,7 +69,9 @@ class PodCalls:
             unreadable_names=page.unreadable_names,
         )
 
-    async def update_pod(self, request: pb.UpdatePodRequest) -> pb.UpdatePodResponse:
+    async def update_pod(
+        self, request: pb.UpdatePodRequest, caller: Caller
+    ) -> pb.UpdatePodResponse:
         """Change fields of a pod."""
         wanted = request.pod
         try:
@@ -77,16 +80,22 @@ class PodCalls:
                 wanted.name,
                 await offload(_weight(wanted), _change_of, request),
                 resource_version=wanted.resource_version,
+                user=caller.user,
             )
         except EXPECTED as error:
             return pb.UpdatePodResponse(**describe(error))
         return pb.UpdatePodResponse(pod=await _message_of_large(pod), success=True)
 
-    async def delete_pod(self, request: pb.DeletePodRequest) -> pb.DeletePodResponse:
+    async def delete_pod(
+        self, request: pb.DeletePodRequest, caller: Caller
+    ) -> pb.DeletePodResponse:
         """Delete a pod. Its absence is not an error."""
         try:
             deleted = await self._pods.delete(
-                request.namespace, request.name, resource_version=request.resource_version
+                request.namespace,
+                request.name,
+                resource_version=request.resource_version,
+                user=caller.user,
             )
         except EXPECTED as error:
             return pb.DeletePodResponse(**describe(error))

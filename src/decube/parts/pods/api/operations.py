@@ -137,7 +137,8 @@ _OPERATIONS = (
         description=(
             "Absent fields stay. `labels` and `annotations` are replaced as a whole. With "
             "`resource_version` (in the body or the query) or `If-Match`, the update succeeds only "
-            "at that version."
+            "at that version. A pod with containers passes the permissions and admission of the "
+            "Kubernetes API: `node_name` needs `pods/binding`, and `status` needs `pods/status`."
         ),
         parameters=("name", "namespace", "resource_version", "if_match", "if_none_match"),
         body=shapes.PodUpdate,
@@ -151,7 +152,10 @@ _OPERATIONS = (
         path="/api/v1/pods/{name}",
         name="deletePod",
         summary="Delete a pod",
-        description="`deleted` is false if the pod did not exist.",
+        description=(
+            "`deleted` is false if the pod did not exist. A pod with containers stays until they "
+            "have stopped and its finalizers are gone."
+        ),
         parameters=("name", "namespace", "resource_version", "if_match", "if_none_match"),
         answers=json_of(Deleted),
         errors=(409, 412, *STORE_ERRORS),

@@ -23,7 +23,7 @@ from decube.parts.pods.api.shapes import (
 from decube.parts.pods.api.watch_stream import WatchStream
 from decube.parts.pods.service import PodChange, PodDraft
 from decube.parts.pods.types import PodView, view_of
-from decube.serving.rest.access import set_object
+from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.answers import Header, json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.conditional_writes import read_condition
@@ -168,7 +168,9 @@ class PodRoutes:
         )
 
         async def write(version: str) -> Pod:
-            return await self._pods.update(namespace, name, change, resource_version=version)
+            return await self._pods.update(
+                namespace, name, change, resource_version=version, user=user_of(scope)
+            )
 
         read = partial(self._pods.get, namespace, name)
         view = view_of(await condition.write("pod", read, write))
@@ -181,7 +183,9 @@ class PodRoutes:
         condition = read_condition(scope, parameters.get("resource_version", ""))
 
         async def write(version: str) -> bool:
-            return await self._pods.delete(namespace, name, resource_version=version)
+            return await self._pods.delete(
+                namespace, name, resource_version=version, user=user_of(scope)
+            )
 
         read = partial(self._pods.get, namespace, name)
         return json_answer(_OK, Deleted(await condition.write("pod", read, write)))

@@ -1,6 +1,7 @@
 """What an object uses of a quota, and which quotas count it.
 
-`count/RESOURCE` counts all objects of a kind. A pod that has ended uses nothing else.
+`count/RESOURCE` counts all objects of a kind. A pod that has ended uses nothing else, and a
+record of the flat API nothing at all.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from decube.parts.orchestrator.resources.amounts import (
     read_amounts,
 )
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.records import is_record
 from decube.parts.orchestrator.schema.quantities import Quantity, parse_quantity
 
 if TYPE_CHECKING:
@@ -48,7 +50,7 @@ def usage_of(kind: ResourceKind, item: Object, now: datetime) -> Amounts:
     """Return all that an object uses."""
     found = counts_of(kind)
     if kind is PODS:
-        return found | _usage_of_pod(item, now)
+        return {} if is_record(item) else found | _usage_of_pod(item, now)
     if kind is SERVICES:
         return found | _usage_of_service(item["spec"])
     if kind is CLAIMS:

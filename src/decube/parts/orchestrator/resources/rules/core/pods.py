@@ -141,6 +141,9 @@ class Pods(CoreRules):
 
     def check_status(self, item: Object, before: Object, causes: Causes) -> None:
         """Check the addresses, and that the class that was computed at creation stays."""
+        if is_record(before) and item["status"].get("podIPs"):
+            # Services and network policies would use them.
+            causes.forbidden("status.podIPs", "a pod without containers has no addresses")
         for name in ("podIPs", "hostIPs"):
             for number, address in enumerate(item["status"].get(name, ())):
                 check_ip(address.get("ip", ""), f"status.{name}[{number}]", causes)
