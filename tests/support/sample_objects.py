@@ -143,12 +143,19 @@ def _admission(name: str) -> dict[str, Object]:
         "sideEffects": "None",
         "admissionReviewVersions": ["v1"],
     }
-    constraints = {"resourceRules": [_RULE], "namespaceSelector": _selector(name)}
+    constraints = {
+        "resourceRules": [_RULE],
+        "excludeResourceRules": [{**_RULE, "resources": ["events"]}],
+        "namespaceSelector": _selector(name),
+    }
     patch = {"expression": "[JSONPatch{op: 'add', path: '/metadata/labels/a', value: 'b'}]"}
     mutation = {"patchType": "JSONPatch", "jsonPatch": patch}
     mutating = {"mutations": [mutation], "reinvocationPolicy": "Never"}
     validating = {"validations": [{"expression": "true"}]}
-    binding = {"policyName": name, "matchResources": {"objectSelector": _selector(name)}}
+    binding = {
+        "policyName": name,
+        "matchResources": {**constraints, "objectSelector": _selector(name)},
+    }
     return {
         "MutatingWebhookConfiguration": {"webhooks": [webhook]},
         "ValidatingWebhookConfiguration": {"webhooks": [webhook]},

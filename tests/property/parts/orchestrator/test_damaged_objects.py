@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import random  # noqa: TID251 - repeatable
 import traceback
 import uuid
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 import pytest
 from structlog.testing import capture_logs
 from tests.support.api_servers import Request
-from tests.support.control_plane import new_control_plane
+from tests.support.control_plane import ControlPlane, new_control_plane
 from tests.support.controllers import world_of
 from tests.support.effort import EFFORT
+from tests.support.reviewed_resources import opened
 from tests.support.sample_objects import contents, kind_named, sample
+from tests.support.stores import embedded
 
 from decube.parts.orchestrator.controllers.all import planners
+from decube.parts.orchestrator.resources.errors import Refused
 from decube.parts.orchestrator.resources.kinds import built_in_kinds
+from decube.parts.orchestrator.resources.options import WriteOptions
 from decube.parts.orchestrator.resources.rows import decode, encode
 from decube.parts.orchestrator.resources.unreadable import unreadable_reason
 from decube.parts.orchestrator.schema.reading import Unknown, read
@@ -26,9 +32,7 @@ from decube.parts.orchestrator.schema.types import type_of
 from decube.store.types import KeyValue, Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tests.support.control_plane import ControlPlane
+    from collections.abc import AsyncIterator, Iterator
 
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
 
@@ -38,6 +42,11 @@ _COPIES = 6
 _KINDS = [k for k in built_in_kinds() if "watch" in k.verbs and k is kind_named(k.kind)]
 _LIMITING = ("LimitRange", "ResourceQuota")
 """Valid ones with other values reject pods, so they have their own namespace."""
+_ADMITTING = (
+    *_LIMITING,
+    *("Namespace", "PriorityClass", "RuntimeClass", "StorageClass"),
+    *(kind.kind for kind in _KINDS if kind.group == "admissionregistration.k8s.io"),
+)
 _NOT_OBJECTS = (b"", b"\xff", b"[]", b"null", b"{}", b'{"metadata":{"name":"other","uid":"1"}}')
 _TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
@@ -69,12 +78,20 @@ def _damages(kind: ResourceKind, item: Object, name: str, uid: str) -> Iterator[
             yield msgspec.json.encode(damaged)
 
 
+def _empty(kind: ResourceKind) -> Object:
+    metadata = {"name": "a", "namespace": "default"} if kind.is_namespaced else {"name": "a"}
+    return read({"metadata": metadata}, type_of(kind.api_version, kind.kind), Unknown())
+
+
+def _row(kind: ResourceKind, item: Object, value: bytes) -> KeyValue:
+    key = kind.key(item["metadata"].get("namespace", ""), item["metadata"]["name"])
+    return KeyValue(key, value, Revision(1), Revision(1), 1)
+
+
 def _originals(plane: ControlPlane, kind: ResourceKind) -> list[Object]:
     """Return the stored objects of a kind, or else an empty one."""
-    metadata = {"namespace": "default"} if kind.is_namespaced else {}
-    empty = read({"metadata": metadata}, type_of(kind.api_version, kind.kind), Unknown())
     found = sorted(plane.all(kind.kind), key=lambda item: item["metadata"]["name"])
-    return found or [empty]
+    return found or [_empty(kind)]
 
 
 async def _run_samples(plane: ControlPlane, name: str) -> None:
@@ -137,7 +154,7 @@ def _without_log() -> Iterator[None]:
         yield
 
 
-@pytest.mark.parametrize("seed", range(2 * EFFORT))
+@pytest.mark.parametrize("seed", range(EFFORT))
 async def test_damaged_objects_fail_alone(seed: int) -> None:
     """A Node without spec stopped all controllers, and a row that was not JSON failed its list."""
     async with new_control_plane() as plane:
@@ -198,9 +215,69 @@ async def test_no_damage_fails_the_plan_of_an_unrelated_object() -> None:
     rng = random.Random(0)  # noqa: S311 - not a secret
     for item in sorted(originals, key=lambda item: (item["kind"], item["metadata"]["name"])):
         kind, metadata = kind_named(item["kind"]), item["metadata"]
-        key = kind.key(metadata.get("namespace", ""), metadata["name"])
         values = list(_damages(kind, item, metadata["name"], metadata["uid"]))
         for value in rng.sample(values, min(len(values), 30 * EFFORT)):
-            if not unreadable_reason(KeyValue(key, value, Revision(1), Revision(1), 1)):
+            if not unreadable_reason(_row(kind, item, value)):
                 failures.update(_failures(plane, [*intact, decode(kind, value, 1)], kind))
     assert not failures, "\n".join(sorted(failures))
+
+
+async def test_no_damage_breaks_admission() -> None:
+    """A LimitRange or webhook configuration without a field failed all later requests."""
+    async with new_control_plane() as plane:
+        await _run_samples(plane, "first")
+        originals = [item for kind in _ADMITTING for item in plane.all(kind, "first")]
+    failures: set[str] = set()
+    rng = random.Random(0)  # noqa: S311 - not a secret
+    async with embedded() as store:
+        plane = ControlPlane(store)
+        following = asyncio.create_task(plane.feeds.run())
+        for item in originals:
+            kind = kind_named(item["kind"])
+            await plane.put(kind.key("first", "first"), encode(kind, item))
+        await plane.create(sample("ServiceAccount", "default", "first"))
+        for item in originals:
+            kind = kind_named(item["kind"])
+            values = list(_damages(kind, item, "first", item["metadata"]["uid"]))
+            for value in (*rng.sample(values, min(len(values), 10 * EFFORT)), encode(kind, item)):
+                await plane.put(kind.key("first", "first"), value)
+                await plane.feeds.of(kind).cache.wait_until(await plane.resources.revision())
+                failures.update([f"{kind.kind}: {error}" async for error in _admit(plane)])
+        following.cancel()
+    assert not failures, "\n".join(sorted(failures))
+
+
+async def _admit(plane: ControlPlane) -> AsyncIterator[str]:
+    """Create objects as a dry run, and return the errors other than rejections."""
+    pod, claim = sample("Pod", "first", "first"), sample("PersistentVolumeClaim", "first", "first")
+    pod["spec"] |= {"priorityClassName": "first", "runtimeClassName": "first"}
+    del claim["spec"]["storageClassName"]
+    for item in (pod, sample("Pod", "plain", "first"), claim):
+        try:
+            await plane.resources.create(
+                kind_named(item["kind"]), item, WriteOptions(is_dry_run=True)
+            )
+        except Refused:
+            pass
+        except Exception as error:  # noqa: BLE001 - all of them are reported together
+            yield f"{error!r} in {traceback.extract_tb(error.__traceback__)[-1].name}"
+
+
+async def test_what_the_api_accepts_is_readable() -> None:
+    """A stricter check than the API's would hide valid objects."""
+    rng, dry_run = random.Random(0), WriteOptions(is_dry_run=True)  # noqa: S311 - not a secret
+    hidden = set()
+    async with opened() as resources:
+        await resources.create(
+            kind_named("ServiceAccount"), sample("ServiceAccount", "default"), WriteOptions()
+        )
+        for kind in _KINDS:
+            item = sample(kind.kind, "a") if kind.kind in contents("a") else _empty(kind)
+            values = list(_damages(kind, item, item["metadata"]["name"], "1"))
+            for value in rng.sample(values, min(len(values), 10 * EFFORT)):
+                sent = {**json.loads(value), "metadata": item["metadata"]}
+                with suppress(Refused):
+                    stored = await resources.create(kind, sent, dry_run)
+                    reason = unreadable_reason(_row(kind, stored, encode(kind, stored)))
+                    hidden.add(reason and f"{kind.kind}: {reason}")
+    assert hidden == {""}

@@ -23,6 +23,7 @@ from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOpti
 from decube.parts.orchestrator.resources.records import is_record
 from decube.parts.orchestrator.resources.rows import decode
 from decube.parts.orchestrator.resources.selection import Selection
+from decube.parts.orchestrator.resources.unreadable import describe
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -96,6 +97,8 @@ async def _budgets_of(store: Store, pod: Object) -> list[Object]:
     metadata = pod["metadata"]
     query = ListQuery(namespace=metadata["namespace"], selection=Selection(_BUDGETS))
     page = await read_page(store, _BUDGETS, query)
+    for key, reason in page.unreadable.items():  # it may protect this pod
+        raise Refused("InternalError", describe(_BUDGETS, key, reason))
     budgets = [decode(_BUDGETS, row.value, row.mod_revision) for row in page.rows]
     return [one for one in budgets if _selects(one, metadata.get("labels", {}))]
 

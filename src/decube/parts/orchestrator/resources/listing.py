@@ -47,10 +47,11 @@ class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Page(NamedTuple):
-    """All rows of a list, and their revision."""
+    """All rows of a list, and their revision. `unreadable` is that of `Listing`."""
 
     rows: list[KeyValue]
     revision: int
+    unreadable: dict[bytes, str]
 
 
 class Listing:
@@ -176,7 +177,7 @@ async def read_page(store: Store, kind: ResourceKind, query: ListQuery) -> Page:
     rows: list[KeyValue] = []
     while not listing.is_complete:
         rows += await listing.next()
-    return Page(rows, listing.revision)
+    return Page(rows, listing.revision, listing.unreadable)
 
 
 def _position(token: str, digest: str) -> Position:

@@ -17,9 +17,23 @@ from decube.kit.errors import Invalid
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.schema.types import Field, fields_of
 
-_QUANTITY: Final = r"^[+-]?(?:\d+\.?\d*|\.\d+)(?:[numkMGTPE]|[KMGTPE]i|[eE][+-]?\d{1,4})?\Z"
+
+class _JsonSchema(msgspec.Struct, rename="camel", gc=False):
+    """The structure of a custom kind's schema. It is recursive, so it is not generated."""
+
+    type: str = ""
+    required: tuple[str, ...] = ()
+    properties: dict[str, _JsonSchema] = {}
+    items: _JsonSchema | tuple[_JsonSchema, ...] = ()
+    additional_properties: _JsonSchema | bool = False
+    all_of: tuple[_JsonSchema, ...] = ()
+    any_of: tuple[_JsonSchema, ...] = ()
+    one_of: tuple[_JsonSchema, ...] = ()
+
+
+_QUANTITY: Final = r"^[+-]?(?:\d+\.?\d*|\.\d+)(?:[numkMGTPE]|[KMGTPE]i|[eE][+-]?\d+)?\Z"
 _TIME: Final = Annotated[datetime, msgspec.Meta(tz=True)]
-_SCALARS: Final[dict[str, Any]] = {
+_FIXED_TYPES: Final[dict[str, Any]] = {
     "string": str,
     "bool": bool,
     "int32": Annotated[int, msgspec.Meta(ge=-(2**31), lt=2**31)],
@@ -32,8 +46,7 @@ _SCALARS: Final[dict[str, Any]] = {
     "micro-time": _TIME | None,
     "duration": str,
     "raw": msgspec.Raw,
-    # The only recursive type. A wrong schema affects only the kind that it defines.
-    "apiextensions/v1.JSONSchemaProps": dict[str, msgspec.Raw],
+    "apiextensions/v1.JSONSchemaProps": _JsonSchema,
 }
 _ADMISSION: Final = "admissionregistration/v1."
 _RULE: Final = ("apiGroups", "apiVersions", "operations", "resources")
@@ -45,6 +58,8 @@ _REQUIRED: Final = {
     "apiextensions/v1.CustomResourceDefinitionStatus": ("acceptedNames",),
     "core/v1.Node": ("status",),
     "core/v1.PersistentVolumeSpec": ("accessModes", "capacity", "volumeMode"),
+    "core/v1.LimitRangeItem": ("type",),
+    "scheduling/v1.PriorityClass": ("value",),
     "core/v1.Taint": ("key", "effect"),
     "core/v1.NodeCondition": ("status",),
     "core/v1.NodeAddress": ("address",),
@@ -100,7 +115,7 @@ def _attribute(name: str) -> str:
 
 def _can_be_null(name: str, field: Field) -> bool:
     """Return whether the API stores `null` for a field without a value."""
-    is_collection = field.type.startswith(("[]", "map ", "message "))
+    is_collection = field.type.startswith(("[]", "map ", "message ", "bytes"))
     is_nullable = not field.is_omitted and (is_collection or field.is_pointer)
     return field.type != "raw" and (is_nullable or name == "managedFields")
 
@@ -114,4 +129,4 @@ def _value_type(name: str, list_key: str = "") -> Any:  # noqa: ANN401 - a type 
         value_type = _value_type(name[4:])
         is_nullable = name[4:].startswith(("[]", "message ", "bytes"))
         return dict[str, value_type | None if is_nullable else value_type]  # type: ignore[misc]
-    return _SCALARS[name] if name in _SCALARS else stored_type(name, list_key)
+    return _FIXED_TYPES[name] if name in _FIXED_TYPES else stored_type(name, list_key)

@@ -14,6 +14,7 @@ from decube.parts.orchestrator.controllers.daemon_sets import DaemonSets
 from decube.parts.orchestrator.controllers.plans import Remove
 from decube.parts.orchestrator.controllers.world import World
 from decube.parts.orchestrator.resources.errors import Refused
+from decube.parts.orchestrator.resources.eviction import evict
 from decube.parts.orchestrator.resources.options import DeleteOptions
 from decube.parts.orchestrator.resources.selection import Selection
 from decube.store.types import Revision
@@ -122,3 +123,11 @@ async def test_a_failing_key_has_an_event_and_is_in_health_until_it_is_deleted()
         )
         await plane.delete("ReplicaSet", "bad")
         await plane.until(lambda: not plane.health.problem(), "health is back")
+
+
+async def test_an_unreadable_budget_allows_no_eviction() -> None:
+    async with new_control_plane() as plane:
+        pod = {**await plane.create(sample("Pod", "web")), "status": {"phase": "Running"}}
+        await damage(plane, "PodDisruptionBudget", "web")
+        with pytest.raises(Refused, match="default/web is unreadable"):
+            await evict(plane.store, plane.resources, plane.clock, pod, DeleteOptions())

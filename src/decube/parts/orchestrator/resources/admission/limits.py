@@ -29,14 +29,16 @@ async def set_usual_resources(pod: Object, known: Known | None) -> None:
     """Set the defaults of containers."""
     ranges = [] if known is None else await known.all(RANGES, pod["metadata"]["namespace"])
     for one in ranges:
-        await offload(await _weight(pod, one), _set_defaults, pod, one["spec"]["limits"] or ())
+        await offload(await _weight(pod, one), _set_defaults, pod, one["spec"].get("limits") or ())
 
 
 async def check_limits(pod: Object, known: Known | None) -> None:
     """Check the limits of a complete pod. Raises `Refused`."""
     ranges = [] if known is None else await known.all(RANGES, pod["metadata"]["namespace"])
     for one in ranges:
-        found = (fault for limit in one["spec"]["limits"] or () for fault in _faults(pod, limit))
+        found = (
+            fault for limit in one["spec"].get("limits") or () for fault in _faults(pod, limit)
+        )
         if faults := await offload(await _weight(pod, one), _first, found):
             raise forbidden(_PODS, pod["metadata"].get("name", ""), _joined(faults))
 
@@ -48,7 +50,7 @@ async def check_claim_limits(claim: Object, known: Known | None) -> None:
     for one in ranges:
         faults = [
             fault
-            for limit in one["spec"]["limits"] or ()
+            for limit in one["spec"].get("limits") or ()
             if limit["type"] == _CLAIMS.kind
             for fault in _range_faults(limit, requests, None)
         ]
