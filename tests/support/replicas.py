@@ -16,6 +16,7 @@ from tools.servers import NodeProcess
 
 from decube.client.local_token import local_token
 from decube.client.rest import RestClient
+from decube.model.server_secrets import OWNER_HEADER, OWNER_TOKEN_FILE
 from decube.pb.etcd import rpc_pb2 as pb
 from decube.pb.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
 
@@ -102,8 +103,11 @@ class Replica(NodeProcess):
         """Return the hash of its keys, its revision and its compact revision."""
         with self.channel() as channel:
             request = pb.HashKVRequest()
+            # With jobs or Kubernetes objects, the hash is only for the owner.
+            file = self.directory / "data" / OWNER_TOKEN_FILE
+            owner = ((OWNER_HEADER, file.read_text().strip()),) if file.exists() else ()
             answer = MaintenanceStub(channel).HashKV(
-                request, timeout=CALL_SECONDS_MAX, wait_for_ready=True
+                request, timeout=CALL_SECONDS_MAX, metadata=owner, wait_for_ready=True
             )
             return answer.hash, answer.hash_revision, answer.compact_revision
 

@@ -1,7 +1,8 @@
-"""The hint of each command names an option that it has."""
+"""Commands on another machine than the server."""
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,17 +14,16 @@ if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
 
 
-def without_directory(request: BaseHTTPRequestHandler) -> None:
-    send(request, b'{"file": ""}', headers={"content-type": "application/json"})
+def from_afar(request: BaseHTTPRequestHandler) -> None:
+    details = {"address": "10.0.0.1:6443", "certificate_authority": "", "kubeconfig": ""}
+    send(request, json.dumps(details).encode(), headers={"content-type": "application/json"})
 
 
-@pytest.mark.parametrize(
-    ("typed", "option"), [(["get", "pods"], "--kubeconfig"), (["kubeconfig"], "--data-dir")]
-)
-def test_a_server_without_a_known_directory_has_a_next_step(
-    typed: list[str], option: str, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("typed", ["get pods", "kubeconfig", "nodes token create"])
+def test_a_user_without_a_token_is_asked_to_log_in(
+    typed: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """`decube get` named --data-dir, which it does not have."""
-    with responding(without_directory) as address:
-        assert run([*typed, "--address", address]) == 3
-    assert option in capsys.readouterr().err
+    """The hint was to copy the kubeconfig of the administrator."""
+    with responding(from_afar) as address:
+        assert run([*typed.split(), "--address", address]) == 10
+    assert "decube login" in capsys.readouterr().err
