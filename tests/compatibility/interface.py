@@ -1,8 +1,8 @@
 """Describes the interface that programs of users depend on, as plain data.
 
-    python -m tests.compatibility.interface > tests/compatibility/released/interface.json
+    python -m tests.compatibility.interface > tests/compatibility/released/COMMIT/interface.json
 
-This was run on the released version. `test_interface.py` checks that nothing of it is missing.
+This was run on each released version. `test_interface.py` checks that nothing of it is missing.
 """
 
 from __future__ import annotations
@@ -15,12 +15,13 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from prometheus_client.parser import text_string_to_metric_families
-from tools.servers import NodeProcess
+from tests.support.orchestrator import Orchestrator
 
 from decube.cli.commands import app
 from decube.config.keys import keys
 from decube.kit.errors import ANSWERS
-from decube.pb.decube.decube_pb2 import DESCRIPTOR
+from decube.pb.decube import decube_pb2, jobs_pb2
+from decube.pb.octavius import octavius_pb2
 
 if TYPE_CHECKING:
     from cyclopts import App
@@ -46,15 +47,16 @@ def commands() -> dict[str, list[str]]:
 
 def calls() -> dict[str, list[str]]:
     """Return the gRPC calls, and the number, name and type of each field of their messages."""
-    service = DESCRIPTOR.services_by_name["DeCubeService"]
-    found = {
-        service.full_name: [
-            f"{method.name}({method.input_type.name}) {method.output_type.name}"
-            for method in service.methods
-        ]
-    }
-    for name, message in DESCRIPTOR.message_types_by_name.items():
-        found[name] = [f"{field.number} {field.name} {field.type}" for field in message.fields]
+    found = {}
+    for module in (decube_pb2, jobs_pb2, octavius_pb2):
+        for service in module.DESCRIPTOR.services_by_name.values():
+            found[service.full_name] = [
+                f"{method.name}({method.input_type.name}) {method.output_type.name}"
+                for method in service.methods
+            ]
+        for message in module.DESCRIPTOR.message_types_by_name.values():
+            name = message.name if module is decube_pb2 else message.full_name
+            found[name] = [f"{field.number} {field.name} {field.type}" for field in message.fields]
     return found
 
 
@@ -71,6 +73,19 @@ def routes(document: Any) -> dict[str, list[str]]:  # noqa: ANN401 - what JSON h
     return found
 
 
+def resources(server: Orchestrator) -> dict[str, list[str]]:
+    """Return the verbs of each resource and subresource of the Kubernetes API."""
+    groups = json.loads(server.kubectl("get", "--raw", "/apis"))["groups"]
+    paths = [
+        f"/apis/{version['groupVersion']}" for group in groups for version in group["versions"]
+    ]
+    return {
+        f"{path}/{resource['name']}": sorted(resource["verbs"])
+        for path in ("/api/v1", *paths)
+        for resource in json.loads(server.kubectl("get", "--raw", path))["resources"]
+    }
+
+
 def metrics(page: str) -> dict[str, list[str]]:
     """Return the labels of each metric."""
     found: dict[str, set[str]] = {}
@@ -82,7 +97,7 @@ def metrics(page: str) -> dict[str, list[str]]:
 
 def interface() -> Interface:
     """Describe this source tree."""
-    with TemporaryDirectory() as directory, NodeProcess(Path(directory)) as server:
+    with TemporaryDirectory() as directory, Orchestrator(Path(directory)) as server:
         server.ensure_started()
         rest, etcd = f"http://{server.rest_address}", f"http://{server.etcd_address}"
         for path in ("/health", "/api/v1/pods", "/api/v1/leases", "/api/v1/snapshots"):
@@ -93,6 +108,7 @@ def interface() -> Interface:
             "errors": {kind.code: [a.exit_code, a.http_status] for kind, a in ANSWERS.items()},
             "grpc": calls(),
             "rest": routes(json.loads(fetch(rest + "/openapi.json"))),
+            "kubernetes": resources(server),
             "metrics": metrics(fetch(rest + "/metrics")),
             "etcd_metrics": metrics(fetch(etcd + "/metrics")),
         }

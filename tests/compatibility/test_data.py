@@ -1,4 +1,4 @@
-"""Data directories and snapshots written by the released version open completely."""
+"""Data directories and snapshots written by f73360d open completely."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.compatibility.comparing import as_released
 from tests.compatibility.write_data import KEEP_HISTORY, KEY_FILE, decube, state
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess
 
-RELEASED = Path(__file__).parent / "released"
+RELEASED = Path(__file__).parent / "released" / "f73360d"
 WRITTEN = json.loads((RELEASED / "state.json").read_text())
+# A lease gets its full TTL again when the server starts.
+FIELDS_OF_THE_CLOCK = ("granted_at", "expires_at")
 
 
 @pytest.fixture
@@ -29,7 +32,7 @@ def opened(node: NodeProcess) -> NodeProcess:
 
 
 def test_a_data_directory_opens_with_all_it_had(opened: NodeProcess) -> None:
-    assert _comparable(state(opened)) == _comparable(WRITTEN)
+    assert as_released(state(opened), WRITTEN, *FIELDS_OF_THE_CLOCK) == WRITTEN
 
 
 @pytest.mark.parametrize("name", ["compressed", "encrypted"])
@@ -39,19 +42,4 @@ def test_a_snapshot_restores_what_the_server_had(opened: NodeProcess, name: str)
     decube(opened, "snapshots", "restore", snapshots[name], "--yes")
     assert decube(opened, "kv", "get", "greeting") == "greeting\nsecond\n"
     pods = json.loads(decube(opened, "pods", "list", "-A", "-o", "json"))
-    assert _comparable(pods) == _comparable(WRITTEN["pods"])
-
-
-def _comparable(found: object) -> object:
-    """Leave out times that depend on the start of the server."""
-    if isinstance(found, dict):
-        return {
-            key: _comparable(value)
-            for key, value in found.items()
-            if key not in FIELDS_OF_THE_CLOCK
-        }
-    return [_comparable(value) for value in found] if isinstance(found, list) else found
-
-
-# A lease gets its full TTL again when the server starts.
-FIELDS_OF_THE_CLOCK = {"granted_at", "expires_at"}
+    assert as_released(pods, WRITTEN["pods"]) == WRITTEN["pods"]

@@ -1,8 +1,8 @@
 """Writes a small data directory and snapshots, as a user of this version has them.
 
-    python -m tests.compatibility.write_data tests/compatibility/released
+    python -m tests.compatibility.write_data tests/compatibility/released/f73360d
 
-This was run on the released version; `test_data.py` opens the result with today's code. The log is
+This was run on that version; `test_data.py` opens the result with today's code. The log is
 kept as `kill -9` leaves it, with one checkpoint from an earlier clean stop.
 """
 

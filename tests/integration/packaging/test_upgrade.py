@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[3]
 GUIDE = ROOT / "docs" / "howto" / "upgrade.md"
-DATA = ROOT / "tests" / "compatibility" / "released" / "data.tar.xz"
+DATA = ROOT / "tests" / "compatibility" / "released" / "f73360d" / "data.tar.xz"
 
 POLL_INTERVAL_S = 0.05
 SUDO = '#!/bin/sh\n[ "$1" = -u ] && shift 2\nexec "$@"\n'

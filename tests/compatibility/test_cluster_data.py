@@ -1,0 +1,89 @@
+"""Secrets, custom resources, jobs, tables and users that a9347073 wrote all work today."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import tarfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.compatibility.comparing import as_released
+from tests.compatibility.write_cluster_data import (
+    ENGINES,
+    Customer,
+    decube,
+    run_job,
+    server_in,
+    state,
+)
+from tests.support.node import DECUBE
+from tests.support.peers import peer
+
+from decube.db import sync
+
+if TYPE_CHECKING:
+    from tests.support.orchestrator import Orchestrator
+
+RELEASED = Path(__file__).parent / "released" / "a9347073"
+
+
+def unpack(directory: Path, engine: str) -> dict[str, Any]:
+    """Write the data directory, and return what it contains."""
+    with tarfile.open(RELEASED / f"{engine}.tar.xz") as archive:
+        archive.extractall(directory, filter="data")
+    return json.loads((RELEASED / f"{engine}.json").read_text())
+
+
+def check(server: Orchestrator, written: dict[str, Any]) -> None:
+    tokens = written["tokens"]
+    found = state(server, tokens["ada"])
+    assert as_released(found, written["state"], "resource_version") == written["state"]
+    bob = ("--kubeconfig=/dev/null", f"--server=https://{server.kubernetes_address}")
+    bob += (f"--certificate-authority={server.kubeconfig.with_name('ca.crt')}", "get", "-n", "shop")
+    assert "web" in server.kubectl(f"--token={tokens['bob']}", *bob, "deployments")
+    assert "Forbidden" in server.kubectl(f"--token={tokens['bob']}", *bob, "secrets", is_ok=False)
+    assert "logged in" in server.kubectl(f"--token={tokens['eve']}", *bob, "pods", is_ok=False)
+    (run,) = written["state"]["runs"]["runs"]
+    log = "Ann has a key of 12 characters\n"
+    assert decube(server, tokens["ada"], "jobs", "logs", run["id"]) == log
+    assert run_job(server, tokens["ada"], tokens["build-1"]) == log
+    decube(server, tokens["ada"], "access", "off", "--yes")  # it keeps programs from tables
+    with sync.connect(f"http://{server.etcd_address}", namespace="shop") as database:
+        assert list(database.select(Customer)) == [Customer(id=1, email="ann@example.com")]
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_a_data_directory_opens_with_all_it_had(tmp_path: Path, engine: str) -> None:
+    written = unpack(tmp_path, engine)
+    with server_in(tmp_path, engine) as server:
+        server.ensure_started()
+        check(server, written)
+        command = [peer("etcdctl"), f"--endpoints={server.etcd_address}", "user", "get", "patroni"]
+        assert "Roles: postgres" in subprocess.check_output(command, text=True)
+
+
+def test_a_snapshot_is_restored_in_place(tmp_path: Path) -> None:
+    written = unpack(tmp_path, "log")
+    with server_in(tmp_path, "log") as server:
+        server.ensure_started()
+        server.kubectl("-n", "shop", "delete", "secret/db", "widget/one")
+        decube(server, written["tokens"]["ada"], "snapshots", "restore", "everything", "--yes")
+        check(server, written)
+
+
+def test_a_snapshot_is_restored_on_a_new_machine_with_the_key_files(tmp_path: Path) -> None:
+    written = unpack(tmp_path / "lost", "log")
+    lost, data = tmp_path / "lost" / "data", tmp_path / "data"
+    backups = (lost / "snapshots").rename(tmp_path / "snapshots")
+    restore = [DECUBE, "snapshots", "restore", "--from", backups, "--data-dir", data]
+    rejected = subprocess.run(restore, check=False, capture_output=True, text=True)
+    assert (rejected.returncode, "--secret-file" in rejected.stderr) == (11, True)
+    assert not (data / "etcd").exists()
+    keys = [f"--secret-file={lost / name}" for name in ("jobs.key", "kubernetes/secret.key")]
+    subprocess.run([*restore, *keys], check=True)
+    (lost / "job-logs").rename(data / "job-logs")
+    with server_in(tmp_path, "log") as server:
+        server.ensure_started()
+        check(server, written)
