@@ -16,7 +16,7 @@ import structlog
 from decube.access.followed_state import FollowedState
 from decube.access.permissions import PUBLIC
 from decube.access.server_secrets import wait_for_secret
-from decube.access.state import AccessState, new_secrets, write_state
+from decube.access.state import DAMAGE, DAMAGED, AccessState, new_secrets, write_state
 from decube.access.users import UNAUTHENTICATED, User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied, Unauthenticated, Unavailable
@@ -83,6 +83,10 @@ class AccessControl:
         if self._settings.authentication_file:
             self._configuration()
         await self._followed.read()
+
+    def problem(self) -> str:
+        """Return what an administrator must repair, or ""."""
+        return DAMAGE if self.state is DAMAGED else ""
 
     def keep(self) -> None:
         """Keep tokens and roles also while access control is off. Raises `Invalid`."""
@@ -151,6 +155,8 @@ class AccessControl:
         Raises `Invalid` for wrong settings of this server. If access control is on, it then refuses
         all requests but those of its owner.
         """
+        if state is DAMAGED and self.state is not DAMAGED:
+            _log.error(DAMAGE)
         was_on, self.state, self.is_on = self.is_on, state, state.is_on
         self._open_audit_log(is_access_controlled=self.is_on)
         if self.is_on and self.authenticator is None:

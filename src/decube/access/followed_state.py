@@ -11,7 +11,7 @@ import structlog
 from decube.access.state import KEY, AccessState, read_state
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError
+from decube.kit.errors import Closed, Compacted, DecubeError
 from decube.store.types import KeyRange, Revision, WatchRequest
 
 if TYPE_CHECKING:
@@ -68,9 +68,6 @@ class FollowedState:
                 state, revision = await self._next()
             except Closed:
                 return
-            except Corrupt as error:
-                _log.error("the state of access control stays as it was", error=error.message)
-                await backoff.pause()
             except DecubeError as error:
                 _log.debug("the state of access control is unknown", error=error.message)
                 await backoff.pause()

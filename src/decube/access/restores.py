@@ -21,7 +21,7 @@ import structlog
 
 from decube.access.authorization.types import GROUP
 from decube.access.server_secrets import has_key
-from decube.access.state import KEPT_FILE, KEY, AccessState, new_secrets
+from decube.access.state import KEPT_FILE, KEY, decode_state, new_secrets
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Closed, Corrupt, DecubeError, Unavailable, system_reason
@@ -148,7 +148,7 @@ async def _read_rows(store: Store) -> _Rows:
 
 async def _write_back(kept: _Rows, store: Store, write: Write) -> None:
     """Make the stored rows equal to the kept ones, with new secrets of the servers."""
-    state = msgspec.json.decode(kept[KEY], type=AccessState) if KEY in kept else AccessState()
+    state = decode_state(kept.get(KEY))
     has_objects = KUBERNETES_SECRET_KEY in kept or await has_key(store, KUBERNETES_SECRET_KEY)
     first = Put(KEY, kept[KEY]) if KEY in kept else Delete(KeyRange(KEY))
     has_jobs = await has_key(store, JOBS_SECRET_KEY)

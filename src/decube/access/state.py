@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.errors import Corrupt
 from decube.kit.ids import RandomIds
 from decube.model.server_secrets import (
     JOBS_SECRET_KEY,
@@ -49,18 +48,26 @@ class AccessState(msgspec.Struct, frozen=True, kw_only=True):
     by: str = ""
 
 
-async def read_state(store: Store) -> tuple[AccessState, Revision]:
-    """Return the state, and the revision at which it was read.
+DAMAGED: Final = AccessState(is_on=True, by="a damaged row")
+"""The state for a row that cannot be read: it must neither open the server nor stop it."""
+DAMAGE: Final = (
+    f"the row {KEY.decode()} is damaged, so access control is on: run `decube store repair`, or "
+    "`decube access off` as an administrator"
+)
 
-    Raises `Corrupt` for another value: it must not turn access control off.
-    """
-    found = await store.range(READ)
-    if not found.kvs:
-        return AccessState(), found.revision
+
+def decode_state(value: bytes | None) -> AccessState:
+    """Return the state in the row, which can be absent."""
     try:
-        return msgspec.json.decode(found.kvs[0].value, type=AccessState), found.revision
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Corrupt(f"the key {KEY.decode()} is damaged: {error}") from error
+        return AccessState() if value is None else msgspec.json.decode(value, type=AccessState)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return DAMAGED
+
+
+async def read_state(store: Store) -> tuple[AccessState, Revision]:
+    """Return the state, and the revision at which it was read."""
+    found = await store.range(READ)
+    return decode_state(found.kvs[0].value if found.kvs else None), found.revision
 
 
 async def write_state(
