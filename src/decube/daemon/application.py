@@ -19,6 +19,7 @@ from decube.daemon.api.part import NodePart
 from decube.daemon.health_socket import HealthSocket
 from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
+from decube.daemon.recovery.server import open_recovery
 from decube.daemon.service_manager import keep_alive, watchdog_interval_s
 from decube.daemon.web_page import Shown, web_parts
 from decube.election.election import Candidate
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
     from decube.daemon.facts import NodeFacts
     from decube.daemon.listeners import Listeners
     from decube.daemon.orchestrator import Orchestrator
+    from decube.daemon.recovery.server import ServerRecovery
     from decube.election.leadership import LeaderWork
     from decube.keyring.service import Keyring
     from decube.store.protocol import Store
@@ -111,9 +113,15 @@ async def open_application(
     )
     kept = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
     await access.open()
+    facts.part_problems.append(access.problem)
     keys = await open_keyring(facts, backend, data_directory)
     mode = GuardedMode(access, store, backend.own, settings, _owner_token(data_directory))
-    common = _Common(store, unreadable, data_directory, metrics, kept, access, keys.keyring)
+    recovery = await open_recovery(
+        settings, backend, store, keys.keyring.kubernetes, data_directory
+    )
+    common = _Common(
+        store, unreadable, data_directory, metrics, kept, access, keys.keyring, recovery
+    )
     real_pods = RealPods(access, is_open=settings.access.insecure_open_routes)
     parts: tuple[Part, ...] = (
         *_parts(facts, backend, common, real_pods),
@@ -121,20 +129,7 @@ async def open_application(
         LocalAccessPart(access, mode.owner),
     )
     if settings.jobs.enabled:
-        await asyncio.to_thread(importlib.import_module, "decube.parts.jobs.part")
-        from decube.parts.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - by the thread
-
-        needs = JobsNeeds(
-            store=store,
-            unreadable=unreadable,
-            settings=settings,
-            data_directory=data_directory,
-            metrics=metrics,
-            guard=access,
-            keyring=keys.keyring,
-            is_leader=lambda: facts.leadership.is_leader,
-        )
-        parts += jobs_parts(needs)
+        parts += await _jobs(facts, common)
     orchestrator = None
     if settings.orchestrator.enabled:
         orchestrator = await _orchestrator(facts, common)
@@ -153,17 +148,9 @@ async def open_application(
         await listeners.open_kubernetes(orchestrator)
     tasks = [task for part in parts for task in part.tasks()]
     tasks += _tasks(facts, certificates, orchestrator, metrics)
-    if settings.store.backend != "embedded":
-        work = () if orchestrator is None else (orchestrator.lead_on_shared_store,)
-        tasks.append(_leadership(settings, facts, store, work))
-        tasks += () if orchestrator is None else orchestrator.shared_store_tasks(store)
-    elif orchestrator is not None:
-        tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
+    tasks += _store_tasks(facts, backend, common, orchestrator)
     tasks.append(Task("health", HealthSocket(data_directory, facts).run))
     tasks += [Task("access", access.run), Task("keyring", keys.run)]
-    if backend.secrets is not None:
-        tasks.append(Task("server-secrets", backend.secrets.follow_state))
-        tasks.append(Task("jobs-secret", backend.secrets.follow_jobs))
     return Application(parts, tuple(tasks), access)
 
 
@@ -177,12 +164,13 @@ class _Common(NamedTuple):
     access: KeptAccess
     guard: AccessControl
     keyring: Keyring
+    recovery: ServerRecovery
 
 
 def _parts(
     facts: NodeFacts, backend: Backend, common: _Common, real_pods: RealPods
 ) -> tuple[Part, ...]:
-    store, unreadable, data_directory, metrics, access, guard, keyring = common
+    store, unreadable, data_directory, metrics, access, guard, keyring, recovery = common
     keys = SnapshotKeys(keyring)
     settings, replication = facts.settings, backend.replication
     resources = {kind.resource: kind.scope() for kind in (PODS, LEASES)}
@@ -200,6 +188,7 @@ def _parts(
         ServerRole(
             restore=backend.restore and keys.around(access.around(backend.restore)),
             keys=keys,
+            recovery=recovery,
             check_role=replication.check_restores if replication is not None else any_role,
             is_leader=lambda: facts.leadership.is_leader,
         ),
@@ -238,12 +227,47 @@ def _tasks(
     return tasks
 
 
+def _store_tasks(
+    facts: NodeFacts, backend: Backend, common: _Common, orchestrator: Orchestrator | None
+) -> list[Task]:
+    """Return the tasks that depend on the kind of store."""
+    settings, store = facts.settings, common.store
+    tasks = common.recovery.tasks(lambda: common.guard.is_on)
+    if settings.store.backend != "embedded":
+        work = () if orchestrator is None else (orchestrator.lead_on_shared_store,)
+        tasks.append(_leadership(settings, facts, store, work))
+        tasks += () if orchestrator is None else orchestrator.shared_store_tasks(store)
+    elif orchestrator is not None:
+        tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
+    if backend.secrets is not None:
+        tasks.append(Task("server-secrets", backend.secrets.follow_state))
+        tasks.append(Task("jobs-secret", backend.secrets.follow_jobs))
+    return tasks
+
+
+async def _jobs(facts: NodeFacts, common: _Common) -> tuple[Part, ...]:
+    await asyncio.to_thread(importlib.import_module, "decube.parts.jobs.part")
+    from decube.parts.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - by the thread
+
+    needs = JobsNeeds(
+        store=common.recovery.gate,
+        unreadable=common.unreadable,
+        settings=facts.settings,
+        data_directory=common.data_directory,
+        metrics=common.metrics,
+        guard=common.guard,
+        keyring=common.keyring,
+        is_leader=lambda: facts.leadership.is_leader,
+    )
+    return jobs_parts(needs)
+
+
 async def _orchestrator(facts: NodeFacts, common: _Common) -> Orchestrator:
     await asyncio.to_thread(importlib.import_module, "decube.daemon.orchestrator")
     from decube.access.planted_grants import remove_planted_grants  # noqa: PLC0415 - only now
     from decube.daemon.orchestrator import Orchestrator  # noqa: PLC0415 - by the thread
 
-    store, access = common.store, common.guard
+    store, access = common.recovery.gate, common.guard
     is_trusted = access.is_on or facts.settings.access.insecure_open_routes
     if not is_trusted and not access.is_standby():
         await remove_planted_grants(store)

@@ -53,6 +53,8 @@ class Backend(NamedTuple):
     start_leases: Callable[[], None] | None = None
     replication: Membership | None = None
     secrets: ServerSecrets | None = None
+    # Whether the etcd port requires etcd's own users.
+    requires_users: Callable[[], bool] = bool
 
     def is_standby(self) -> bool:
         """Return whether another server has the current data."""
@@ -113,6 +115,7 @@ async def open_backend(
         start_leases=embedded.start_leases,
         replication=replication,
         secrets=secrets,
+        requires_users=lambda: embedded.server_proof() is not None,
     )
 
 

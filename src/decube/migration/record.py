@@ -8,12 +8,13 @@ from typing import Final
 import msgspec
 
 from decube.model.leader_key import LEADER_KEY
+from decube.model.recovery import TIMELINE_KEY
 from decube.model.server_secrets import SERVER_SECRETS
 
 RECORD_KEY: Final = b"/decube/migration"
 FILLER_KEY: Final = b"/decube/migration-revision"
 """Written to raise the target's revision, and to mark the transactions of a migration."""
-OWN_KEYS: Final = frozenset({RECORD_KEY, FILLER_KEY, LEADER_KEY}) | SERVER_SECRETS
+OWN_KEYS: Final = frozenset({RECORD_KEY, FILLER_KEY, LEADER_KEY, TIMELINE_KEY}) | SERVER_SECRETS
 """The keys that are not part of the data."""
 
 

@@ -69,6 +69,7 @@ PREFIXES: Final = {
     "runs": "commands",
     "schedules": "commands",
     "tables": "open",
+    "timeline": "guarded",
 }
 """What follows `/decube/`. A prefix that the port does not know is guarded."""
 

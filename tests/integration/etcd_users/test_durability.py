@@ -52,3 +52,26 @@ async def test_a_standby_knows_the_users_and_keeps_them_when_it_is_promoted(
         await asyncio.to_thread(check_users, b.etcd_address)
         listed = await asyncio.to_thread(etcdctl, b.etcd_address, "user", "list", user="root:root")
         assert listed == "alice\nroot\n"
+
+
+def test_a_restore_in_place_keeps_users_and_passwords(tmp_path: Path) -> None:
+    """The snapshot's users replaced the current ones, so a changed password was valid again."""
+    with NodeProcess(tmp_path) as node:
+        node.ensure_started()
+        address, cli = node.etcd_address, Cli({"DECUBE_ADDRESS": node.rest_address})
+        enable_users(address)
+        etcdctl(address, "user", "add", "bob:old", user="root:root")
+        lease = etcdctl(address, "lease", "grant", "600", user="root:root").split()[1]
+        etcdctl(address, "put", "a/kept", "before", f"--lease={lease}", user="root:root")
+        assert cli("snapshots", "create", "with-bob").returncode == 0
+        etcdctl(address, "user", "delete", "bob", user="root:root")
+        etcdctl(address, "put", "a/kept", "after", user="root:root")
+
+        restored = cli("snapshots", "restore", "with-bob", "--yes")
+        assert restored.returncode == 0, restored.stderr
+        assert etcdctl(address, "user", "list", user="root:root") == "alice\nroot\n"
+        assert etcdctl(address, "get", "a/kept", user="alice:secret") == "a/kept\nbefore\n"
+        assert "a/kept" in etcdctl(
+            address, "lease", "timetolive", lease, "--keys", user="root:root"
+        )
+        check_users(address)

@@ -92,6 +92,10 @@ def restore(
     machines have data, this needs --replace-data and asks first: the data is set
     aside, in the data directories, and not deleted.
 
+    The servers of a DeCube cluster then hold the runs of the backup that may have
+    executed since, and revoke what their newest snapshot shows as revoked. Their
+    logs list both. If the cluster still works, run `decube snapshots create` first.
+
     For example:
 
         decube cluster restore

@@ -1,10 +1,11 @@
 """`decube jobs runs`, `status`, `cancel` and `retry`."""
 
+from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 from cyclopts import Parameter
 
-from decube.cli.failures import report_error
+from decube.cli.failures import report, report_error
 from decube.cli.jobs.server import job_client
 from decube.cli.nouns import Noun, Object
 from decube.cli.options import Node, Output
@@ -13,11 +14,15 @@ from decube.cli.paging import read_list
 from decube.cli.table import Columns, in_one_line
 from decube.client.access import USER
 from decube.client.rest import RestClient
-from decube.kit.errors import Denied, Invalid, NotFound
+from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 
 RUNS: Final = "/api/v1/runs"
 _SHOWN: Final = 50
 _EXIT_CODES: Final = {"SUCCEEDED": 0, "TIMED_OUT": 124, "CANCELLED": 130}
+InDoubt = Annotated[
+    bool,
+    Parameter(negative=(), help="All runs that wait for a decision after a restore or promotion."),
+]
 
 
 def _row(run: Object) -> tuple[str, ...]:
@@ -61,7 +66,9 @@ def describe_end(run: dict[str, Any]) -> str:
 def runs(
     *,
     job: Annotated[str, Parameter(help="Only runs of this job.")] = "",
-    state: Annotated[str, Parameter(help="Only runs in this state, such as running.")] = "",
+    state: Annotated[
+        str, Parameter(help="Only runs in this state, such as running or in_doubt.")
+    ] = "",
     user: Annotated[str, Parameter(help="Only runs of this user.")] = "",
     mine: Annotated[bool, Parameter(negative=(), help="Only your own runs.")] = False,
     limit: Annotated[int, Parameter(help="The maximum number; 0 lists all.")] = _SHOWN,
@@ -111,14 +118,17 @@ def status(run: str, /, *, node: Node = Node(), output: Output = "table") -> Non
         print_line(f"{'attempt ' + str(attempt['number']) + ':':<15} {_text(attempt)}")
 
 
-def cancel(*runs: str, node: Node = Node(), output: Output = "table") -> int:
+def cancel(
+    *runs: str, in_doubt: InDoubt = False, node: Node = Node(), output: Output = "table"
+) -> int:
     """Cancel runs. Their executors stop them first. Exit code 3 if one does not exist.
 
     For example:
 
         decube jobs cancel 1851234567890123456
+        decube jobs cancel --in-doubt
     """
-    identities = RUN.parse_all(runs)
+    identities = _chosen(runs, node, in_doubt=in_doubt)
     client = job_client(node)
     codes = []
     for run in identities:
@@ -134,18 +144,46 @@ def cancel(*runs: str, node: Node = Node(), output: Output = "table") -> int:
     return codes[0] if codes else 0
 
 
-def retry(run: str, /, *, node: Node = Node(), output: Output = "table") -> None:
-    """Run a finished run again, with the same parameters. Prints the new id.
+def retry(
+    *runs: str, in_doubt: InDoubt = False, node: Node = Node(), output: Output = "table"
+) -> int:
+    """Run finished runs again, with the same parameters. Prints the new ids.
+
+    A run that waits for a decision after a restore or a promotion ends as LOST,
+    and the new one takes its place.
 
     For example:
 
         decube jobs retry 1851234567890123456
+        decube jobs retry --in-doubt
     """
-    found = job_client(node).call("POST", f"{RUN.path(run)}/retry")["run"]
-    if output == "table":
-        print_line(found["id"])
-    else:
-        RUN.print_one(found, output)
+    identities = _chosen(runs, node, in_doubt=in_doubt)
+    client = job_client(node)
+    codes = []
+    for run in identities:
+        try:
+            found = client.call("POST", f"{RUN.path(run)}/retry")["run"]
+        except (Conflict, Denied, Invalid, NotFound) as error:
+            codes.append(report_error(error))
+            continue
+        if output == "table":
+            print_line(found["id"])
+        else:
+            RUN.print_one(found, output)
+    return codes[0] if codes else 0
+
+
+def _chosen(runs: Sequence[str], node: Node, *, in_doubt: bool) -> Sequence[str]:
+    """Return the given runs, or all that wait for a decision, the oldest first."""
+    if not in_doubt:
+        return RUN.parse_all(runs)
+    if runs:
+        raise Invalid("give either runs or --in-doubt", field="in_doubt")
+    found = read_list(job_client(node), RUNS, {"state": "IN_DOUBT"}, 0)
+    identities = sorted(run["id"] for run in found.items)
+    if not identities:
+        report("no run waits for a decision")
+    return identities
 
 
 def _text(value: object) -> str:

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.cli.snapshots.offline import claim, new_store_options, release
-from decube.cli.snapshots.tokens import tokens_in
+from decube.cli.snapshots.recovery import OfflineRecovery
 from decube.kit.errors import Corrupt, Invalid, NotFound, Unavailable, system_reason
 
 if TYPE_CHECKING:
@@ -34,7 +34,9 @@ async def fill_from_etcd(offline: Offline, _report: Report, _node: Node) -> dict
     is_new = claim(directory)
     try:
         made = await asyncio.to_thread(_import, file, directory)
-        tokens = await tokens_in(directory, end=offline.end_tokens)
+        tokens = await OfflineRecovery(offline).recover_directory(directory, made.revision)
+        if offline.dry_run:
+            release(directory, is_new=is_new)
     except BaseException:
         release(directory, is_new=is_new)
         raise

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 from decube.cli.failures import report as write_message
 from decube.cli.kv.target import EtcdTarget, with_store
 from decube.cli.snapshots.places import find_snapshots
+from decube.cli.snapshots.recovery import OfflineRecovery, consequences_of
 from decube.cli.snapshots.secret import RestoreSecret
-from decube.cli.snapshots.tokens import restored_tokens, tokens_in
+from decube.cli.snapshots.tokens import restored_tokens
 from decube.kit.errors import (
     Conflict,
     Denied,
@@ -61,8 +62,14 @@ async def fill_endpoint(offline: Offline, report: Report, node: Node) -> dict[st
         async with opened() as snapshot:
             await check_sizes(store, snapshot.dump)
         async with opened() as snapshot:
+            recovery = OfflineRecovery(offline, (index, manifest))
+            plan = await recovery.plan_dump(snapshot.dump, int(manifest.etcd_revision))
+        if offline.dry_run:
+            return consequences_of(plan)
+        state = plan.writes.pop(KEY, None)
+        async with opened() as snapshot:
             # With this key, a server turns access control on, and refuses the keys after it.
-            filling = Filling(store, manifest.checksum, omitted={KEY})
+            filling = Filling(store, manifest.checksum, omitted={KEY}, replaced=plan.writes)
             keys = await filling.run(snapshot.dump)
         if filling.left_out:
             write_message(
@@ -72,9 +79,9 @@ async def fill_endpoint(offline: Offline, report: Report, node: Node) -> dict[st
             )
         result = {"keys": keys, **await restored_tokens(store, end=offline.end_tokens)}
         result |= await secret.finish_endpoint(store)
-        for key, value in filling.omitted.items():
-            await store.put(Put(key, value))
-        return result
+        if state := state or filling.omitted.get(KEY):
+            await store.put(Put(KEY, state))
+        return result | consequences_of(plan)
 
     target = EtcdTarget(
         endpoints=offline.to_endpoint,
@@ -112,7 +119,10 @@ async def fill_directory(offline: Offline, report: Report, _node: Node) -> dict[
                         raise await asyncio.to_thread(_explained, error, replay) from error
                     continue
                 lost = await secret.finish_directory(manifest, directory)
-                tokens = await tokens_in(directory, end=offline.end_tokens)
+                recovery = OfflineRecovery(offline, (index, manifest), secret.encryption)
+                tokens = await recovery.recover_directory(directory, made.restored_revision)
+                if offline.dry_run:
+                    release(directory, is_new=is_new)
                 return {**_result(manifest, directory, made), **lost, **tokens}
     except BaseException:
         release(directory, is_new=is_new)

@@ -12,6 +12,7 @@ from decube.cli.failures import report
 from decube.cli.options import Node, Output
 from decube.cli.output import OutputFormat, print_line, print_object
 from decube.cli.progress import Report, progress_bar
+from decube.cli.snapshots.consequences import print_consequences
 from decube.cli.snapshots.output import SNAPSHOT
 from decube.cli.snapshots.progress import with_progress
 from decube.kit.errors import Damaged, Invalid, Unavailable
@@ -100,10 +101,23 @@ class Offline:
         ),
     ] = False
 
+    ignore_later: Annotated[
+        bool,
+        Parameter(
+            negative=(),
+            help="Do not take revocations and results of runs from newer snapshots and the log.",
+            group=_GROUP,
+        ),
+    ] = False
+    dry_run: Annotated[
+        bool,
+        Parameter(negative=(), help="Only list the affected runs, schedules and credentials."),
+    ] = False
+
     @property
     def is_given(self) -> bool:
-        """Whether any of these options was given."""
-        return self != Offline()
+        """Whether any option was given that a restore in place does not have."""
+        return self != Offline(dry_run=self.dry_run)
 
 
 def restore(
@@ -119,6 +133,9 @@ def restore(
     output: Output = "table",
 ) -> None:
     r"""Restore a snapshot, by its id or name.
+
+    It first lists the runs, schedules and credentials that it affects. No run
+    executes a second time by itself, and known revocations stay in force.
 
     In place: the server's store then has the contents of the snapshot, at a new
     revision above all earlier ones, and watches start again. Later writes are
@@ -137,7 +154,7 @@ def restore(
     For example:
 
         decube snapshots restore snap-20260131T120000000Z-1f2e3d4c --yes
-        decube snapshots restore before-upgrade
+        decube snapshots restore before-upgrade --dry-run
         decube snapshots restore --from s3://backups/prod --data-dir NEW \
             --secret-file cluster-secret.key
         decube snapshots restore --from /srv/backups --data-dir NEW \
@@ -146,7 +163,8 @@ def restore(
         decube snapshots restore --from-etcd etcd.db --data-dir NEW
     """
     if not offline.is_given:
-        _in_place(snapshot, node, output, skip_hash_check=skip_hash_check, yes=yes)
+        body = {"skip_hash_check": skip_hash_check}
+        _print_result(_in_place(snapshot, node, body, dry_run=offline.dry_run, yes=yes), output)
         return
     if offline.from_etcd is not None:
         _check_from_etcd(offline, snapshot)
@@ -160,7 +178,7 @@ def restore(
     work = _chosen(offline)
     with progress_bar("restoring", in_bytes=True) as draw:
         result = _run(work, offline, draw, node)
-    _print_result(result, output)
+    _print_result({**result, "dry_run": True} if offline.dry_run else result, output)
 
 
 def _chosen(offline: Offline) -> Callable[..., Any]:
@@ -190,8 +208,8 @@ def _run(work: Callable[..., Any], offline: Offline, draw: Report, node: Node) -
 
 
 def _in_place(
-    snapshot: str, node: Node, output: OutputFormat, *, skip_hash_check: bool, yes: bool
-) -> None:
+    snapshot: str, node: Node, body: dict[str, bool], *, dry_run: bool, yes: bool
+) -> dict[str, Any]:
     if not snapshot:
         raise Invalid(
             "name a snapshot to restore in place, or a location with --from",
@@ -200,10 +218,26 @@ def _in_place(
         )
     client = node.client()
     snapshot_id = SNAPSHOT.find_id(client, snapshot)
+    try:
+        planned = with_progress(node, snapshot_id, "restore", "checking", {**body, "dry_run": True})
+    except Invalid as error:
+        if dry_run or "dry_run" not in error.message:
+            raise
+        planned = {"consequences": []}  # a server of an earlier version
+    consequences = planned["consequences"]
+    print_consequences(consequences)
+    if dry_run:
+        return {"snapshot": snapshot_id, "dry_run": True, "consequences": consequences}
     confirm(f"replace all data of {client.address} with {snapshot_id}", yes=yes)
-    body = {"skip_hash_check": skip_hash_check}
     result = with_progress(node, snapshot_id, "restore", "restoring", body)
-    _print_result({"snapshot": snapshot_id, "revision": result["restored_revision"]}, output)
+    # Runs may have advanced since the list was printed, so the later entry counts.
+    both = (*consequences, *result.get("consequences", ()))
+    latest = list({(item["kind"], item["name"]): item for item in both}.values())
+    return {
+        "snapshot": snapshot_id,
+        "revision": result["restored_revision"],
+        "consequences": latest,
+    }
 
 
 def _check_from_etcd(offline: Offline, snapshot: str) -> None:
@@ -261,11 +295,11 @@ def _print_result(result: dict[str, Any], output: OutputFormat) -> None:
         print_object(result, output)
         return
     name = result["file"] if "file" in result else f"snapshot/{result['snapshot']}"
-    print_line(f"{name} restored")
+    print_line(f"{name} restored (dry run)" if result.get("dry_run") else f"{name} restored")
     if output == "name":
         return
     for key, value in result.items():
-        if key not in ("file", "snapshot", "tokens", "lost_values"):
+        if key not in ("file", "snapshot", "tokens", "lost_values", "consequences", "dry_run"):
             print_line(f"  {key.replace('_', ' ')}: {value}")
     for title in result.get("lost_values", ()):
         print_line(f"  lost: {title}")

@@ -28,7 +28,7 @@ from decube.keyring.unlocking import (
 )
 from decube.keyring.values import discard, read_dump, values_in_store
 from decube.kit.durable_files import replace_file, sync_directory
-from decube.kit.encryption import SECRET_BYTES_MIN
+from decube.kit.encryption import SECRET_BYTES_MIN, Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.store.types import Delete, KeyRange, Txn
 
@@ -51,6 +51,8 @@ class RestoreSecret:
     def __init__(self, offline: Offline) -> None:
         """Read the files. Raises `Invalid`."""
         self._lost_ids = frozenset(offline.lost_secret.split(",")) - {""}
+        self.encryption: Encryption | None = None
+        """Decrypts the Secrets of a new data directory."""
         self._identities: list[str] = []
         self._groups = [_secrets_of_environment()]
         self._supplied = self._read([*offline.secret_file, *_files_next_to(offline)])
@@ -84,6 +86,7 @@ class RestoreSecret:
             unlocked, result = await self._finish(store, _wording(manifest))
         finally:
             await store.close()
+        self.encryption = Encryption(unlocked.keys.kubernetes, KUBERNETES)
         try:
             if unlocked.secret or self._lost_ids:
                 sources.write_secrets(directory / sources.SECRET_FILE, self._with(unlocked.secret))

@@ -11,21 +11,7 @@ from decube.kit.ids import RandomIds
 from decube.objects.unreadable import UnreadableRows
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from decube.store.protocol import Store
-
-
-async def tokens_in(directory: Path, *, end: bool) -> dict[str, Any]:
-    """Return the tokens in a new data directory; see `restored_tokens`."""
-    from decube.config.settings import Settings
-    from decube.daemon.store import open_embedded
-
-    store = await open_embedded(Settings(), directory)
-    try:
-        return await restored_tokens(store, end=end)
-    finally:
-        await store.close()
 
 
 async def restored_tokens(store: Store, *, end: bool) -> dict[str, Any]:

@@ -37,6 +37,9 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     `instance` is a random text in the executor's data directory. A process with the same one takes
     over the name; another gets a 409 as long as the name is in use. `resumed` are the attempts that
     still run here, or whose end was not reported; all others of this executor count as lost.
+
+    `results` are the latest ones that a server has accepted, and `jobs` has the job of each resumed
+    run without one, "" if it is not known. A store that went back in time has lost these facts.
     """
 
     instance: str
@@ -45,6 +48,8 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     runtime: Runtime = "process"
     version: str = ""
     resumed: tuple[AttemptId, ...] = ()
+    results: tuple[Report, ...] = ()
+    jobs: dict[str, str] = {}
 
 
 class AttemptId(msgspec.Struct, frozen=True):

@@ -6,6 +6,7 @@ each command of the operator, so that the store forwards to the right server.
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 from contextlib import nullcontext
 from pathlib import Path
@@ -67,6 +68,9 @@ class Membership:
         self._last_leader = ""
         self.promoting: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
         """Surrounds a promotion, and can reject it."""
+        self.recovering: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
+        """Surrounds a promotion that may lose writes."""
+        self._promotion = asyncio.Lock()
         self.store = ForwardingStore(
             own,
             lambda address: _store_of_primary(address, settings, own),
@@ -103,12 +107,15 @@ class Membership:
     async def promote(self, *, force: bool = False) -> None:
         """Become the primary; see `Replicator.promote`."""
         lacked = self.look().missing
-        async with self.promoting():
+        async with self._promotion, self.promoting(), self._recovery():
             await self._core.promote(force=force)
             # The last primary may have had an older version, whose clients could write them.
             await ServerSecrets.of(self._own).renew()
             await self.follow_role()
         _log.warning("this server is the primary now", **self._position(), lacked=lacked or None)
+
+    def _recovery(self) -> AbstractAsyncContextManager[None]:
+        return self.recovering() if _may_lose_writes(self.look()) else nullcontext()
 
     async def demote(self) -> None:
         """Become a standby; see `Replicator.demote`."""
@@ -190,6 +197,19 @@ class Membership:
         while True:
             await self.follow_role()
             await self._clock.sleep(LOOK_INTERVAL_S)
+
+
+def _may_lose_writes(state: ReplicationState) -> bool:
+    """Return whether a promotion of this server can lose writes.
+
+    Only a planned change cannot: every peer is known as a standby, and none is ahead.
+    """
+    if state.role != "standby":
+        return False  # the promotion is rejected
+    is_planned = any(peer.connected for peer in state.peers) and all(
+        peer.role == "standby" and peer.revision <= state.revision for peer in state.peers
+    )
+    return not is_planned
 
 
 def replication_options(settings: Settings, listen: Address) -> ReplicationOptions:

@@ -11,21 +11,47 @@ from decube.kit.ids import Ids, RandomIds
 from decube.parts.snapshots.metrics import SnapshotMetrics
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
+    from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from decube.keyring.snapshots import SnapshotKeys
+    from decube.model.recovery import Consequence
     from decube.parts.snapshots.index import SnapshotIndex
     from decube.store.dump_files import DumpPiece
     from decube.store.protocol import StoreDump
     from decube.store.types import Revision, StoreStatus
 
     CheckRole = Callable[[], None]
+    Rewrite = Callable[[AsyncIterator[bytes]], AsyncGenerator[bytes, None]]
     Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]
 
 
 def any_role() -> None:
     """Allow a restore on a server without a role in replication."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PreparedRestore:
+    """How to restore one dump: through `around`, and changed by `rewrite` if there is one.
+
+    `consequences` is filled when the restore ends.
+    """
+
+    around: Callable[[Restore], Restore] = lambda restore: restore
+    rewrite: Rewrite | None = None
+    consequences: Sequence[Consequence] = ()
+
+
+class Recovery(Protocol):
+    """Corrects runs and credentials after a restore. Both methods read only a part of a dump."""
+
+    async def preview(self, dump: AsyncIterator[bytes]) -> Sequence[Consequence]:
+        """Return what the restore of a dump would do."""
+        ...
+
+    async def prepare(self, dump: AsyncIterator[bytes], *, is_own: bool) -> PreparedRestore:
+        """Return how to restore a dump, which `is_own` if it was taken from this store."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,6 +64,7 @@ class ServerRole:
 
     restore: Restore | None = None
     check_role: CheckRole = any_role
+    recovery: Recovery | None = None
     is_leader: Callable[[], bool] = lambda: True
     keys: SnapshotKeys | None = None
 
@@ -63,6 +90,7 @@ class SnapshotDependencies:
     restore: Restore | None = None
     check_role: CheckRole = any_role
     keys: SnapshotKeys | None = None
+    recovery: Recovery | None = None
     metrics: SnapshotMetrics = field(default_factory=SnapshotMetrics)
     clock: Clock = field(default_factory=SystemClock)
     ids: Ids = field(default_factory=RandomIds)

@@ -67,6 +67,7 @@ class SnapshotsPart(Part):
                 restore=role.restore,
                 check_role=role.check_role,
                 keys=role.keys,
+                recovery=role.recovery,
                 metrics=SnapshotMetrics(metrics),
             ),
             SnapshotOptions(

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable
 
     from decube.archives.location.protocol import LocalFiles
+    from decube.parts.snapshots.dependencies import Rewrite
     from decube.store.dump_files import DumpPiece
 
 
@@ -25,16 +26,21 @@ class SnapshotReader(ChunkReader):
 
     @asynccontextmanager
     async def pieces(
-        self, *, check_hashes: bool, on_progress: Callable[[int, int], None]
+        self,
+        *,
+        check_hashes: bool,
+        on_progress: Callable[[int, int], None],
+        rewrite: Rewrite | None = None,
     ) -> AsyncIterator[AsyncIterator[DumpPiece]]:
         """Read the dump for a store: as files if its chunks are unchanged parts in local files."""
         local = self._location.files
-        if self.is_plain and local is not None:
+        if self.is_plain and local is not None and rewrite is None:
             async with aclosing(self._files(local, on_progress, digested=check_hashes)) as files:
                 yield files
             return
         dump = self.content(check_hashes=check_hashes, on_progress=on_progress)
-        async with aclosing(dump), read_ahead(dump) as ahead:
+        wanted = dump if rewrite is None else rewrite(dump)
+        async with aclosing(dump), aclosing(wanted), read_ahead(wanted) as ahead:
             yield ahead
 
     async def _files(

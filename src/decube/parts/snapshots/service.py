@@ -25,8 +25,9 @@ from decube.parts.snapshots.verification import unreadable
 from decube.parts.snapshots.whole_reads import WholeReads
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Collection
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Sequence
 
+    from decube.model.recovery import Consequence
     from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
     from decube.parts.snapshots.types import SnapshotProgress, SnapshotVerification, SnapshotView
     from decube.store.types import Revision
@@ -210,8 +211,22 @@ class Snapshots:
             return unreadable(snapshot_id, error)
         return await self._whole_reads.verify(manifest)
 
-    async def restore(self, snapshot_id: str, *, skip_hash_check: bool = False) -> Revision:
-        """Replace the store's data by a snapshot; return the new revision.
+    async def preview(
+        self, snapshot_id: str, *, skip_hash_check: bool = False
+    ) -> Sequence[Consequence]:
+        """Return what a restore would mean for runs and credentials. Raises like `restore`."""
+        self._check_role()
+        manifest = await self.index.get(await self.find(snapshot_id))
+        return await self._whole_reads.preview(manifest, check_hashes=not skip_hash_check)
+
+    async def restore(
+        self,
+        snapshot_id: str,
+        *,
+        skip_hash_check: bool = False,
+        report: Callable[[Sequence[Consequence]], None] = lambda _: None,
+    ) -> Revision:
+        """Replace the store's data by a snapshot; return the new revision, after a `report`.
 
         Raises `NotFound`, `Invalid` for a store without this operation, `Conflict` during another
         restore, `Denied` without a key, `NotLeader` on a standby, and `Damaged`. Nothing has
@@ -220,7 +235,9 @@ class Snapshots:
         # First: a standby has another location, where the primary's snapshot does not exist.
         self._check_role()
         manifest = await self.index.get(await self.find(snapshot_id))
-        return await self._whole_reads.restore(manifest, check_hashes=not skip_hash_check)
+        return await self._whole_reads.restore(
+            manifest, check_hashes=not skip_hash_check, report=report
+        )
 
     async def download(self, snapshot_id: str) -> Download:
         """Make an archive of a snapshot. Raises `NotFound` and `Exhausted`."""

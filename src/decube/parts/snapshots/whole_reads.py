@@ -11,7 +11,7 @@ from collections import Counter
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 import structlog
@@ -20,21 +20,30 @@ from decube.archives.encryption import DecryptionKeys
 from decube.keyring.keys import SecretMissing
 from decube.kit.errors import Corrupt, Damaged, DecubeError, Denied, Exhausted, Invalid, NotFound
 from decube.parts.snapshots.activity import Activity
+from decube.parts.snapshots.dependencies import PreparedRestore
 from decube.parts.snapshots.reader import SnapshotReader
 from decube.parts.snapshots.tar_archive import pack
 from decube.parts.snapshots.verification import verify
 from decube.store.types import CancelledTooLate
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+    from collections.abc import (
+        AsyncGenerator,
+        AsyncIterator,
+        Awaitable,
+        Callable,
+        Iterator,
+        Sequence,
+    )
 
+    from decube.model.recovery import Consequence
     from decube.parts.snapshots.activity import Activities, Phase
     from decube.parts.snapshots.dependencies import Restore, SnapshotDependencies
     from decube.parts.snapshots.manifest import Manifest
     from decube.parts.snapshots.types import SnapshotVerification
-    from decube.store.dump_files import DumpPiece
     from decube.store.types import Revision
 
+T = TypeVar("T")
 READERS_MAX: Final = 4
 _OF_THE_SNAPSHOT: Final = (Damaged.code, NotFound.code)
 
@@ -50,6 +59,8 @@ class WholeReads:
         self._index = dependencies.index
         self._restore = dependencies.restore
         self._keys = dependencies.keys
+        self._recovery = dependencies.recovery
+        self._source = dependencies.source
         self._metrics = dependencies.metrics
         self._clock = dependencies.clock
         self._activities = activities
@@ -79,8 +90,7 @@ class WholeReads:
                     pass  # without the snapshot's own key, as `image_checked` says
             return verified.result
 
-    async def restore(self, manifest: Manifest, *, check_hashes: bool) -> Revision:
-        """Put a snapshot back in place; see `Snapshots.restore`."""
+    def _restorer(self) -> Restore:
         if self._restore is None:
             raise Invalid(
                 "a snapshot cannot be restored in place on the backend etcd: other programs may "
@@ -88,18 +98,45 @@ class WholeReads:
                 reason="backend",
                 hint="`decube snapshots restore --to-endpoint URL` fills an empty etcd",
             )
+        return self._restore
+
+    async def preview(self, manifest: Manifest, *, check_hashes: bool) -> Sequence[Consequence]:
+        """Return what a restore would do; see `Snapshots.preview`."""
+        self._restorer()
+        async with self._reading(manifest) as reader:
+            dump = partial(reader.content, check_hashes=check_hashes)
+            if self._keys is not None:
+                await self._keys.check(manifest.id, manifest.keyring, dump)
+            if self._recovery is None:
+                return ()
+            async with aclosing(dump()) as pieces:
+                return await _unless_damaged(manifest, self._recovery.preview(pieces))
+
+    async def restore(
+        self,
+        manifest: Manifest,
+        *,
+        check_hashes: bool,
+        report: Callable[[Sequence[Consequence]], None],
+    ) -> Revision:
+        """Put a snapshot back in place; see `Snapshots.restore`."""
+        restore = self._restorer()
         self._activities.refuse_while("restoring")
         activity = self._begin(manifest, "restoring")
         try:
             with activity:
                 async with self._reading(manifest) as reader:
+                    dump = partial(reader.content, check_hashes=check_hashes)
+                    prepared = await self._prepare(manifest, dump)
                     if (keys := self._keys) is not None:
-                        dump = partial(reader.content, check_hashes=check_hashes)
                         keys.expect(await keys.check(manifest.id, manifest.keyring, dump))
                     async with reader.pieces(
-                        check_hashes=check_hashes, on_progress=activity.advance
+                        check_hashes=check_hashes,
+                        on_progress=activity.advance,
+                        rewrite=prepared.rewrite,
                     ) as pieces:
-                        revision = await _install(self._restore, manifest, pieces)
+                        revision = await _unless_damaged(manifest, prepared.around(restore)(pieces))
+                    report(prepared.consequences)
         except CancelledTooLate as late:
             self._record_restore(activity, manifest, late.result, checked=check_hashes)
             raise
@@ -109,6 +146,15 @@ class WholeReads:
             raise
         self._record_restore(activity, manifest, revision, checked=check_hashes)
         return revision
+
+    async def _prepare(
+        self, manifest: Manifest, dump: Callable[[], AsyncGenerator[bytes, None]]
+    ) -> PreparedRestore:
+        if self._recovery is None:
+            return PreparedRestore()
+        is_own = manifest.cluster_id == f"{(await self._source.status()).cluster_id:016x}"
+        async with aclosing(dump()) as pieces:
+            return await _unless_damaged(manifest, self._recovery.prepare(pieces, is_own=is_own))
 
     def _record_restore(
         self, activity: Activity, manifest: Manifest, revision: object, *, checked: bool
@@ -197,12 +243,10 @@ class WholeReads:
             self._readers -= 1
 
 
-async def _install(
-    restore: Restore, manifest: Manifest, pieces: AsyncIterator[DumpPiece]
-) -> Revision:
-    """Install a dump in the store, which also finds damage that hashes do not."""
+async def _unless_damaged(manifest: Manifest, decoding: Awaitable[T]) -> T:
+    """Await a call that decodes a dump, which also finds damage that hashes do not."""
     try:
-        return await restore(pieces)
+        return await decoding
     except Damaged:
         raise
     except Corrupt as error:

@@ -48,7 +48,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterable, Collection
+    from collections.abc import AsyncGenerator, AsyncIterable, Collection, Mapping
 
     from decube.kit.clock import Clock
     from decube.store.remote.store import RemoteStore
@@ -117,7 +117,8 @@ async def check_sizes(store: RemoteStore, pieces: AsyncIterable[bytes]) -> None:
 class Filling:
     """One fill of one store. `image_sha256` identifies the dump.
 
-    The keys in `omitted` are left out, and those of the servers' secrets.
+    The keys in `omitted` are left out, and those of the servers' secrets. The `replaced` ones
+    get other values, also if the dump lacks them; None leaves one out.
     """
 
     def __init__(
@@ -127,12 +128,14 @@ class Filling:
         clock: Clock = _SYSTEM_CLOCK,
         *,
         omitted: Collection[bytes] = (),
+        replaced: Mapping[bytes, bytes | None] | None = None,
     ) -> None:
         self.left_out = 0
         """Keys of jobs that the store did not accept."""
         self.omitted: dict[bytes, bytes] = {}
         """The values of the omitted keys."""
         self._omitted = omitted
+        self._replaced = replaced or {}
         self._store = store
         self._clock = clock
         self._position = Position(image_sha256)
@@ -157,6 +160,11 @@ class Filling:
             async with aclosing(_items(pieces)) as items:
                 async for item in items:
                     await self._accept(item)
+            await self._flush()
+            # Last, so that an interrupted fill writes all of them again.
+            for key, value in sorted(self._replaced.items()):
+                if value is not None:
+                    await self._add(Put(key, value))
             await self._flush()
             await self._write((), None)
         finally:
@@ -194,14 +202,17 @@ class Filling:
                 self.omitted[key] = value
             case ("put", (key, value, _, _, _, lease)) if key > self._resumed_after:
                 # The first one is in the dump of a store that was being filled.
-                if key == PROGRESS_KEY or key in SERVER_SECRETS:
+                if key == PROGRESS_KEY or key in SERVER_SECRETS or key in self._replaced:
                     return
-                size = len(key) + len(value)
-                full = len(self._batch) >= self._keys_max
-                if self._batch and (full or self._batch_bytes + size > self._bytes_max):
-                    await self._flush()
-                self._batch.append(Put(key, value, LeaseId(lease)))
-                self._batch_bytes += size
+                await self._add(Put(key, value, LeaseId(lease)))
+
+    async def _add(self, put: Put) -> None:
+        size = len(put.key) + len(put.value)
+        full = len(self._batch) >= self._keys_max
+        if self._batch and (full or self._batch_bytes + size > self._bytes_max):
+            await self._flush()
+        self._batch.append(put)
+        self._batch_bytes += size
 
     async def _flush(self) -> None:
         puts = tuple(self._batch)
@@ -211,7 +222,7 @@ class Filling:
 
     async def _put(self, puts: tuple[Put, ...]) -> None:
         """Write keys and the position, in smaller transactions where etcd has lower limits."""
-        last_key = base64.b64encode(puts[-1].key).decode()
+        last_key = base64.b64encode(max(puts[-1].key, self._last_key)).decode()
         keys = self._position.keys + len(puts)
         position = Position(self._position.image_sha256, last_key, keys)
         try:
@@ -239,6 +250,10 @@ class Filling:
         middle = len(puts) // 2
         await self._put(puts[:middle])
         await self._put(puts[middle:])
+
+    @property
+    def _last_key(self) -> bytes:
+        return base64.b64decode(self._position.last_key)
 
     async def _put_alone(self, put: Put) -> None:
         backoff = Backoff(_BACKOFF, clock=self._clock)

@@ -15,6 +15,7 @@ from decube.objects.cache import Cache
 from decube.parts.jobs.dispatch.assigning import Assigner
 from decube.parts.jobs.dispatch.obstacles import explained
 from decube.parts.jobs.dispatch.queue import Queue, id_of, key_of, row_of
+from decube.parts.jobs.dispatch.reconciliation import Reconciler
 from decube.parts.jobs.dispatch.view import blocked_jobs_of, schedules_of, sessions_of, view_of
 from decube.parts.jobs.dispatch.waiters import Waiter
 from decube.parts.jobs.protocol import Session, Verdicts, Work
@@ -98,7 +99,10 @@ class Dispatcher:
         self._rows = rows
         self.sessions = sessions
         self._assigner = Assigner(rows, self.queue, environment, clock, server)
+        self.reconciler = Reconciler(rows, self.queue, clock, server)
         self._clock = clock
+        # When the runs of each session that a rollback has ended count as lost.
+        self._lost_at_s: dict[str, float] = {}
 
     async def run(self) -> None:
         """Follow runs and executors until cancelled."""
@@ -155,6 +159,7 @@ class Dispatcher:
         """Begin a session. The executor keeps the attempts that still belong to it."""
         executor = await self.sessions.open(name, registration)
         session = executor.status.session
+        await self.reconciler.reconcile(executor, registration)
         stop = await self._resume(name, session, registration.resumed)
         if executor.status.is_resuming:
             await self.sessions.resumed(executor)
@@ -188,7 +193,7 @@ class Dispatcher:
         session is over.
         """
         executor = await self.sessions.renew(name, request.session)
-        verdicts = await self._verdicts(request.session, request.reports)
+        verdicts = await self._verdicts(name, request.session, request.reports)
         free = min(request.free, executor.spec.capacity)
         waiter = Waiter(executor.metadata.labels, request.session, free)
         wait_s_max = executor.status.lease_seconds * _WAIT_SHARE
@@ -218,9 +223,11 @@ class Dispatcher:
     async def report(self, name: str, request: Reports) -> Verdicts:
         """Store what became of attempts. Raises `Conflict` if the session is over."""
         await self.sessions.renew(name, request.session)
-        return Verdicts(await self._verdicts(request.session, request.reports))
+        return Verdicts(await self._verdicts(name, request.session, request.reports))
 
-    async def _verdicts(self, session: str, reports: Sequence[Report]) -> tuple[Verdict, ...]:
+    async def _verdicts(
+        self, name: str, session: str, reports: Sequence[Report]
+    ) -> tuple[Verdict, ...]:
         if not reports:
             return ()
         # A later report about an attempt has all that an earlier one has.
@@ -228,6 +235,9 @@ class Dispatcher:
         is_stale = dict(
             zip(latest, await self._store_reports(session, list(latest.values())), strict=True)
         )
+        if any(is_stale.values()):
+            # After a rollback of the store the executor must register again, not stop its job.
+            await self.sessions.read(name, session)
         return tuple(
             "stale" if is_stale[report.run, report.attempt] else "accepted" for report in reports
         )
@@ -261,9 +271,13 @@ class Dispatcher:
 
     async def end_lost(self) -> None:
         """Apply the policies of runs whose executors are lost. Only for the leader."""
-        for session in self.queue.sessions():
+        sessions = self.queue.sessions()
+        self._lost_at_s = {key: self._lost_at_s[key] for key in self._lost_at_s.keys() & sessions}
+        for session in sessions:
             held = list(self.runs.select("session", session))
             if not held or self.sessions.find(session) is not None:
+                continue
+            if any(run.view.status.is_restored for run in held) and self._may_return(session):
                 continue
             name = held[0].view.status.executor
             if not await self.sessions.is_lost(name, session):
@@ -273,6 +287,11 @@ class Dispatcher:
             )
             await self._change_held(held, change)
             _log.warning("an executor was lost", executor=name, runs=len(held))
+
+    def _may_return(self, session: str) -> bool:
+        """Return whether the executor of a session that a rollback ended still has time."""
+        now_s = self._clock.monotonic_s()
+        return now_s < self._lost_at_s.setdefault(session, now_s + self.sessions.lease_s)
 
     async def _change_held(
         self, held: Sequence[Entry[RunView]], change: Callable[[Run], Run]

@@ -27,7 +27,7 @@ def explained(
     name and number has no place left. During a delay, the stored reason counts.
     """
     status = run.status
-    if status.state != "PENDING":
+    if status.state != "PENDING" or status.is_in_doubt:
         return run
     if status.not_before > rfc3339_micro(now):
         moment = rfc3339(datetime.fromisoformat(status.not_before))

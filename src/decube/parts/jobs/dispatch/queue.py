@@ -19,6 +19,8 @@ from decube.parts.jobs.dispatch.waiting import Needs, Place, WaitingRuns
 from decube.parts.jobs.runs.rows import RUNS
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
@@ -69,6 +71,12 @@ class Queue:
             self._reserved.update(dict.fromkeys(slots, run_id))
             picks.append(Pick(run_id, slots))
         return picks
+
+    def reserve(self, run_id: str, limits: Mapping[str, int]) -> tuple[str, ...]:
+        """Take the free slots of limits for a run that does not wait. `give_back` frees them."""
+        slots = tuple(filter(None, (self._free_slot(*limit) for limit in limits.items())))
+        self._reserved.update(dict.fromkeys(slots, run_id))
+        return slots
 
     def give_back(self, pick: Pick, *, is_blocked: bool = False) -> None:
         """Let a run wait again, unless somebody else has it now.
@@ -173,7 +181,7 @@ class Queue:
     def _add(self, entry: Entry[RunView]) -> None:
         """Let a run wait if it is its turn."""
         run_id, spec, status = id_of(entry), entry.view.spec, entry.view.status
-        if status.state != "PENDING":
+        if status.state != "PENDING" or status.is_in_doubt:
             self._waiting.remove(run_id)
             return
         if status.not_before and status.not_before > rfc3339_micro(self._clock.now()):

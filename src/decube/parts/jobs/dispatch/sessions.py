@@ -58,7 +58,7 @@ class Sessions:
         lease_s: int = LEASE_S_DEFAULT,
     ) -> None:
         self._store = store
-        self._lease_s = lease_s
+        self.lease_s = lease_s
         self._clock = clock
         self._ids = ids
         self._objects = Objects(store, EXECUTORS, unreadable, clock=clock, ids=ids)
@@ -74,7 +74,7 @@ class Sessions:
         Raises `Invalid`, and `AlreadyExists` while another process has the name.
         """
         granted_s = self._clock.monotonic_s()
-        lease = await self._store.lease_grant(self._lease_s + math.ceil(_renewal_s(self._lease_s)))
+        lease = await self._store.lease_grant(self.lease_s + math.ceil(_renewal_s(self.lease_s)))
         metadata = ObjectMeta(name=EXECUTORS.check_name(name), labels=registration.labels)
         spec = ExecutorSpec(
             capacity=registration.capacity,
@@ -83,7 +83,7 @@ class Sessions:
             instance=registration.instance,
         )
         session = self._ids.request_id()
-        status = ExecutorStatus(session, self._lease_s, is_resuming=bool(registration.resumed))
+        status = ExecutorStatus(session, self.lease_s, is_resuming=bool(registration.resumed))
         wanted = Executor(metadata, spec, status)
         companions = Companions(lease=lease.id)
         try:
@@ -147,7 +147,7 @@ class Sessions:
 
         Raises `Conflict` with the reason `session_over` if it has ended.
         """
-        executor = self.find(session) or await self._read(name, session)
+        executor = self.find(session) or await self.read(name, session)
         if executor.metadata.name != name:
             raise session_over(name)
         now = self._clock.monotonic_s()
@@ -184,8 +184,8 @@ class Sessions:
         for session in [one for one in self._renewed_at if self.find(one) is None]:
             del self._renewed_at[session]
 
-    async def _read(self, name: str, session: str) -> Executor:
-        """Read an executor that is newer than this server's copy."""
+    async def read(self, name: str, session: str) -> Executor:
+        """Read the executor of a session from the store. Raises `Conflict` if it has ended."""
         try:
             executor = await self._objects.get("", name)
         except (NotFound, Corrupt) as error:

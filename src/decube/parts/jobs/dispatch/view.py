@@ -40,6 +40,8 @@ class _Status(msgspec.Struct, frozen=True, gc=False):
     is_blocked: bool = False
     cancelled_by: str = ""
     slots: tuple[str, ...] = ()
+    is_restored: bool = False
+    is_in_doubt: bool = False
 
 
 class RunView(msgspec.Struct, frozen=True):
@@ -61,8 +63,8 @@ def view_of(row: KeyValue) -> RunView:
 
 
 def schedules_of(view: RunView) -> Iterator[str]:
-    """Return the schedule of a run that has one."""
-    if view.spec.schedule:
+    """Return the schedule of a run that has one. A queued run in doubt blocks no later times."""
+    if view.spec.schedule and not (view.status.is_in_doubt and view.status.state == "PENDING"):
         yield view.spec.schedule
 
 

@@ -40,6 +40,7 @@ class Attempt:
         "is_reported",
         "is_sent_certain",
         "is_settled",
+        "job",
         "keep",
         "log",
         "log_bytes",
@@ -51,6 +52,7 @@ class Attempt:
     def __init__(self, text: str) -> None:
         self.id = AttemptId(*split(text))
         self.started_at = ""
+        self.job = ""
         self.keep = False
         self.end: End | None = None
         self.log = ""

@@ -9,9 +9,11 @@ The runtime reports the events, also those of an earlier executor process.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from typing import TYPE_CHECKING, Final
 
 import structlog
+from msgspec.structs import replace
 
 from decube.kit.boot_clock import boot_s
 from decube.parts.jobs.executor.attempts import Attempt, report_of
@@ -35,6 +37,9 @@ _LOG_S_MAX: Final = 10.0
 """The time after which the end of a job is reported although its log is not complete."""
 _ANSWER_S_MAX: Final = 30.0
 """The time for which an answer can be on its way."""
+_RESULTS_MAX: Final = 1000
+"""The number of results that are kept for a store that goes back in time."""
+_REASON_LENGTH_MAX: Final = 200
 _log = structlog.get_logger("decube.executor")
 
 
@@ -52,6 +57,7 @@ class Ledger:
         self._attempts: dict[str, Attempt] = {}
         # When recent attempts were settled, the oldest first.
         self._recent: dict[str, float] = {}
+        self._results: deque[Report] = deque(maxlen=_RESULTS_MAX)
         self._runtime = runtime
         self._sessions = sessions
         self._freed = freed
@@ -76,6 +82,18 @@ class Ledger:
         """Return the attempts that a new session continues."""
         return [one.id for one in self._attempts.values() if not one.is_dropped]
 
+    def results(self) -> list[Report]:
+        """Return the latest results that a server has accepted, the oldest first."""
+        return list(self._results)
+
+    def jobs(self) -> dict[str, str]:
+        """Return the jobs of the held runs whose results no server has accepted."""
+        return {
+            attempt.id.run: attempt.job
+            for attempt in self._attempts.values()
+            if not attempt.is_dropped and not attempt.is_settled
+        }
+
     def only_kept_run(self) -> bool:
         """Return whether all running jobs continue without an executor."""
         return all(self._attempts[one].keep for one in self.running)
@@ -97,6 +115,7 @@ class Ledger:
                 self.reporter.add(Report(run=run, attempt=number, state="PENDING"))
             elif (known := self._attempts.get(text)) is None:
                 attempt = self._attempts[text] = Attempt(text)
+                attempt.job = assignment.job
                 attempt.keep = assignment.task.on_lost == "keep"
                 self.running.add(text)
                 self._runtime.start(assignment)
@@ -176,6 +195,8 @@ class Ledger:
             self.drop(attempt.id)
         elif report.state != "RUNNING":
             attempt.is_settled = True
+            # All of them must fit into one request.
+            self._results.append(replace(report, reason=report.reason[:_REASON_LENGTH_MAX]))
             if attempt.is_log_done:
                 self._forget(attempt)
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from decube.parts.jobs.executor.runtime import Runtime
     from decube.parts.jobs.executor.server import Server
-    from decube.parts.jobs.protocol import AttemptId, Session
+    from decube.parts.jobs.protocol import AttemptId, Report, Session
     from decube.parts.jobs.protocol import Runtime as RuntimeName
 
 _STOP_SHARE: Final = 0.7
@@ -46,6 +46,14 @@ class Holder(Protocol):
 
     def held(self) -> Sequence[AttemptId]:
         """Return the attempts that a new session continues."""
+        ...
+
+    def results(self) -> Sequence[Report]:
+        """Return the latest results that a server has accepted."""
+        ...
+
+    def jobs(self) -> dict[str, str]:
+        """Return the jobs of the held runs without such a result."""
         ...
 
     def drop(self, attempt: AttemptId) -> None:
@@ -102,6 +110,8 @@ class Sessions:
             runtime=own.runtime,
             version=product_version(),
             resumed=tuple(self.holder.held()),
+            results=tuple(self.holder.results()),
+            jobs=self.holder.jobs(),
         )
         session, began_s = await self._server.register(registration)
         _log.info("connected to the server", session=session.session, runs=len(self.holder.held()))

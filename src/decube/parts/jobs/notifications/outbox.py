@@ -34,7 +34,7 @@ def outbox_writes(run: Run) -> tuple[Put, ...]:
     return tuple(
         Put(f"{OUTBOX}{run.metadata.name}.{number}".encode(), _VALUE)
         for number, receiver in enumerate(receivers_of(run))
-        if _is_wanted(receiver, run)
+        if _is_wanted(receiver, run) and not run.status.is_notified
     )
 
 

@@ -16,6 +16,8 @@ import asyncio
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from decube.kit.errors import Conflict, Invalid
 from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec
@@ -140,9 +142,28 @@ class OctaviusExecutors:
                 if entry is not None and entry.view.spec.instance == _INSTANCE:
                     session = entry.view.status.session
             if session in ("", over):
-                session = (await self._dispatcher.register(name, _REGISTRATION)).session
+                registration = replace(_REGISTRATION, resumed=await self._restored(name))
+                session = (await self._dispatcher.register(name, registration)).session
             self._sessions[name] = session
             return session
+
+    async def _restored(self, name: Name) -> tuple[AttemptId, ...]:
+        """Return the attempts that continue after a rollback, although nobody can be asked.
+
+        One in doubt may have ended, so it needs a timeout that starts no retry.
+        """
+        await self._dispatcher.runs.wait_until_loaded()
+        runs = [
+            self._codec.decode_or_report(entry.row)
+            for entry in self._dispatcher.runs.entries()
+            if entry.view.status.is_restored and entry.view.status.executor == name
+        ]
+        return tuple(
+            AttemptId(run.metadata.name, run.status.attempt)
+            for run in filter(None, runs)
+            if not run.status.is_in_doubt
+            or (run.spec.task.timeout_seconds and not run.spec.task.retries.max)
+        )
 
 
 def job_id_of(run: Assignment) -> str:

@@ -12,8 +12,8 @@ from decube.model.names import shown
 from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec
 from decube.parts.jobs.runs.ids import check_run_id, first_id
-from decube.parts.jobs.runs.rows import FINISHED, RUNS
-from decube.parts.jobs.runs.service import idempotency_key
+from decube.parts.jobs.runs.rows import FINISHED, RUNS, idempotency_key
+from decube.parts.jobs.runs.states import awaits_decision
 from decube.parts.jobs.runs.types import Run, State
 from decube.store.backwards import last_page
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn
@@ -29,7 +29,9 @@ if TYPE_CHECKING:
 
 PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1000
-_STATES: Final = get_args(State)
+IN_DOUBT: Final = "IN_DOUBT"
+"""Selects the runs that wait for a decision, like a state."""
+_STATES: Final = (*get_args(State), IN_DOUBT)
 _READ_MAX: Final = 10_000
 """Runs that one request reads, if few of them are wanted."""
 _KEYS_AT_ONCE: Final = 2000
@@ -68,7 +70,10 @@ class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
         return (
             self.job in ("", spec.job)
             and self.user in ("", spec.user)
-            and self.state in ("", run.status.state)
+            and (
+                self.state in ("", run.status.state)
+                or (self.state == IN_DOUBT and awaits_decision(run))
+            )
             and self.schedule in ("", spec.schedule)
         )
 

@@ -48,6 +48,7 @@ class RunsPart(Part):
             rows, sessions, self.environment, clock, needs.settings.node.id
         )
         self.runs = Runs(store, rows, catalogue, clock)
+        self.dispatcher.reconciler.limits_of = self.runs.limits_of
 
     def rest(self, streams: RestStreams) -> RestRoutes:
         """Return the routes below `/api/v1/runs` and `/api/v1/executors`."""

@@ -9,7 +9,10 @@ current version, and the change is computed again.
 
 from __future__ import annotations
 
+import hashlib
 from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
 
 from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
 from decube.objects.codec import Codec
@@ -37,11 +40,12 @@ if TYPE_CHECKING:
 
     from decube.model.names import Name
     from decube.objects.unreadable import UnreadableRows
+    from decube.parts.jobs.runs.types import RunSpec
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 
 _ATTEMPTS_MAX: Final = 8
-_SLOTS: Final = f"{ROOT}run-slots/".encode()
+SLOTS: Final = f"{ROOT}run-slots/".encode()
 
 
 def _check(run: Run) -> None:
@@ -89,6 +93,14 @@ class RunRows:
             if isinstance(found, RangeResult) and found.kvs:
                 return codec.decode(found.kvs[0])
         raise NotFound(f"run {run_id} not found")
+
+    async def create(self, run: Run) -> None:
+        """Store a run, unless one with its id exists."""
+        key, finished = (
+            kind.key(run.metadata.namespace, run.metadata.name) for kind in (RUNS, FINISHED)
+        )
+        put = Put(key, self.codec.encode(run))
+        await self.store.txn(Txn(compares=(is_absent(key), is_absent(finished)), success=(put,)))
 
     async def change(self, change: Change, known: KeyValue | None = None) -> Run:
         """Change one run. Raises what the change raises, and `NotFound`."""
@@ -153,11 +165,11 @@ class RunRows:
 
     async def free_slots(self) -> None:
         """Free the slots of runs that another client of the store has deleted."""
-        keys = KeyRange(_SLOTS, _SLOTS[:-1] + b"0")
+        keys = KeyRange(SLOTS, SLOTS[:-1] + b"0")
         while (page := await self.store.range(RangeRequest(range=keys, limit=BATCH_MAX))).kvs:
             for slot in page.kvs:
                 run_id = slot.value.decode(errors="replace")
-                name = slot.key.removeprefix(_SLOTS).decode(errors="replace")
+                name = slot.key.removeprefix(SLOTS).decode(errors="replace")
                 found = (await self.store.range(_read(RUNS, run_id))).kvs
                 run = self.codec.decode_or_report(found[0]) if found else None
                 if found and (run is None or name in run.status.slots):
@@ -243,6 +255,12 @@ class RunRows:
         return Txn(compares=tuple(compares), success=success, failure=(RangeRequest(range=keys),))
 
 
+def idempotency_key(spec: RunSpec) -> bytes:
+    """Return the key that has the id of the run with this idempotency key."""
+    text = msgspec.json.encode((spec.user, spec.job, spec.idempotency_key))
+    return f"{ROOT}run-keys/{hashlib.sha256(text).hexdigest()}".encode()
+
+
 def is_absent(key: bytes) -> Compare:
     """Return the condition that a key does not exist."""
     return _is_at(key, 0)
@@ -253,7 +271,7 @@ def _is_at(key: bytes, revision: int) -> Compare:
 
 
 def _slot_key(slot: str) -> bytes:
-    return _SLOTS + slot.encode()
+    return SLOTS + slot.encode()
 
 
 def _read(kind: Kind[Run], run_id: str) -> RangeRequest:

@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-import hashlib
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.errors import Conflict, Invalid, require
+from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound, require
 from decube.kit.portions import in_portions
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped
 from decube.objects.companions import NO_COMPANIONS
-from decube.objects.kind import ROOT
 from decube.parts.jobs.notifications.rules import RECEIVERS_MAX
 from decube.parts.jobs.notifications.urls import read_url
 from decube.parts.jobs.runs.batches import BATCH_MAX, in_batches
 from decube.parts.jobs.runs.ids import RunIds
 from decube.parts.jobs.runs.requests import RunRequest
-from decube.parts.jobs.runs.rows import RUNS, Change, is_absent
-from decube.parts.jobs.runs.states import cancelled, is_finished
+from decube.parts.jobs.runs.rows import RUNS, Change, idempotency_key, is_absent
+from decube.parts.jobs.runs.states import awaits_decision, cancelled, is_finished, superseded
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import PRIORITY_MAX, Task
 from decube.store.types import (
@@ -107,11 +105,19 @@ class Runs:
         return await self._rows.change(Change(run_id, change))
 
     async def retry(self, run_id: str, user: User) -> Run:
-        """Queue a finished run again, as the job is published now. Raises like `queue`."""
+        """Queue a finished run again, as the job is published now. Raises like `queue`.
+
+        A run that waits for a decision ends as LOST. The new one has its own id and log.
+        """
         run = await self.get(run_id)
-        if not is_finished(run):
+        if not is_finished(run) and not awaits_decision(run):
             raise Conflict(f"run {run_id} has not finished: cancel it first")
         spec = run.spec
+        if spec.is_recreated:
+            raise Conflict(
+                f"the parameters of run {run_id} were lost when the store went back in time",
+                hint=f"`decube jobs execute {spec.job}` starts a new run",
+            )
         request = RunRequest(
             job=spec.job,
             arguments=self._arguments_of(run),
@@ -119,7 +125,19 @@ class Runs:
             callback_url=spec.callback_url,
             retry_of=run_id,
         )
-        return await self.queue(user, request)
+        draft = await self._draft(user, request)
+        if not is_finished(run):
+            end = partial(superseded, user=user.name, now=self._clock.now())
+            await self._rows.change(Change(run_id, end))
+        (queued,) = await self._store_runs([draft])
+        return queued
+
+    async def limits_of(self, job: str) -> dict[str, int]:
+        """Return the limits that a run of a job counts for; none if it is not published."""
+        try:
+            return _limits(await self._catalogue.get(job), RunRequest(job=job))
+        except (NotFound, Invalid, Corrupt):
+            return {}
 
     async def _draft(
         self, user: User, request: RunRequest, jobs: dict[str, Job] | None = None
@@ -230,12 +248,6 @@ class Runs:
     def _arguments_of(self, run: Run) -> dict[str, str]:
         """Return all arguments, also the secret ones. Raises `KeyMissing`."""
         return {**run.spec.arguments, **self._catalogue.open(run.spec.secret_arguments)}
-
-
-def idempotency_key(spec: RunSpec) -> bytes:
-    """Return the key that has the id of the run with this idempotency key."""
-    text = msgspec.json.encode((spec.user, spec.job, spec.idempotency_key))
-    return f"{ROOT}run-keys/{hashlib.sha256(text).hexdigest()}".encode()
 
 
 def _read_key(run: Run) -> RangeRequest:

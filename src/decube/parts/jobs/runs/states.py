@@ -4,6 +4,8 @@
        ^          |           |
        +----------+-----------+  retried, handed back, or its executor was lost
 
+After a rollback of the store, a run *in doubt* takes no way back to ASSIGNED: see `in_doubt`.
+
 A function that returns the run it got changes nothing. `Stale` refuses a report about another
 attempt: somebody else decides about the run now.
 """
@@ -20,6 +22,7 @@ from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.types import ATTEMPTS_KEPT_MAX, Attempt, Run, RunStatus
 
 if TYPE_CHECKING:
+    from decube.parts.jobs.dispatch.types import Executor
     from decube.parts.jobs.protocol import Report
     from decube.parts.jobs.runs.types import State
 
@@ -28,6 +31,7 @@ HELD: Final = frozenset({"ASSIGNED", "RUNNING", "LOST"})
 _REPORTED: Final = frozenset({"SUCCEEDED", "FAILED", "TIMED_OUT"})
 """Final states that only the executor's own report causes."""
 _FAILURES: Final = frozenset({"FAILED", "TIMED_OUT"})
+_DECIDE: Final = "decide with `decube jobs retry` or `decube jobs cancel`"
 
 
 class Stale(Conflict):
@@ -55,6 +59,8 @@ def assigned(  # noqa: PLR0913 - the facts of one start
     status = run.status
     if status.state != "PENDING":
         raise Stale(f"run {run.metadata.name} is {status.state}")
+    if status.is_in_doubt:
+        raise Stale(f"run {run.metadata.name} waits for a decision")
     return _with(
         run,
         RunStatus(
@@ -109,7 +115,7 @@ def reported(run: Run, report: Report, session: str, now: datetime, server: str 
 def delayed(run: Run, reason: str, until: datetime) -> Run:
     """Let a waiting run wait longer, because something is missing."""
     status = run.status
-    if status.state != "PENDING":
+    if status.state != "PENDING" or status.is_in_doubt:
         return run
     not_before = rfc3339_micro(until)
     return _with(run, replace(status, reason=reason, not_before=not_before, is_blocked=True))
@@ -136,9 +142,11 @@ def lost(run: Run, session: str, now: datetime, reason: str) -> Run:
         return run
     # An assigned run may have started: the report can be lost with the executor.
     status, policy = run.status, run.spec.task.on_lost
+    if status.is_in_doubt:
+        reason = "its result is unknown: the store went back in time, and no executor knows it"
     if policy == "keep":
         return _with(run, replace(status, state="LOST", reason=reason))
-    if status.cancelled_by or policy == "fail":
+    if status.cancelled_by or status.is_in_doubt or policy == "fail":
         return _over(run, _attempt(run, "LOST", now, reason=reason))
     losses, most = status.losses + 1, run.spec.task.retries.lost_max
     if most:
@@ -182,7 +190,93 @@ def returned(run: Run, session: str) -> Run:
     if is_finished(run) or status.state not in HELD:
         raise Stale(f"run {run.metadata.name} is {status.state}")
     state = "RUNNING" if status.state == "LOST" else status.state
-    return _with(run, replace(status, state=state, session=session, reason=""))
+    return _with(run, replace(status, state=state, session=session, reason="", is_restored=False))
+
+
+def restored(run: Run) -> Run:
+    """Let a run wait for its executor, whose session a rollback of the store has ended."""
+    return _with(run, replace(run.status, is_restored=run.status.state in HELD))
+
+
+def in_doubt(run: Run, cause: str) -> Run:
+    """Mark a run that may have started or ended in the time that a rollback has lost."""
+    status = restored(run).status
+    if status.state == "PENDING":
+        reason = f"it may have run before the {cause}: {_DECIDE}"
+        status = replace(status, reason=reason, not_before="", is_blocked=False)
+    return _with(run, replace(status, is_in_doubt=True))
+
+
+def awaits_decision(run: Run) -> bool:
+    """Return whether a run is in doubt, and only a user or a returning executor changes that."""
+    status = run.status
+    return status.is_in_doubt and status.state in ("PENDING", "LOST") and not is_finished(run)
+
+
+def can_be_adopted(run: Run, attempt: int) -> bool:
+    """Return whether a run is in doubt, and an attempt is not known to be over."""
+    status = run.status
+    first = status.attempt + (status.state == "PENDING")
+    return status.is_in_doubt and not is_finished(run) and attempt >= first
+
+
+def adopted(  # noqa: PLR0913 - the facts of one start
+    run: Run,
+    *,
+    attempt: int,
+    executor: Executor,
+    server: str,
+    now: datetime,
+    slots: tuple[str, ...],
+) -> Run:
+    """Continue a run in doubt with the attempt that an executor has."""
+    if not can_be_adopted(run, attempt):
+        return run
+    status = _at_attempt(run, attempt, executor.metadata.name).status
+    moment = rfc3339_micro(now)
+    return _with(
+        run,
+        replace(
+            status,
+            state="RUNNING",
+            session=executor.status.session,
+            server=server,
+            assigned_at=status.assigned_at or moment,
+            started_at=status.started_at or moment,
+            slots=slots,
+        ),
+    )
+
+
+def recalled(run: Run, *, report: Report, executor: str, now: datetime, is_notified: bool) -> Run:
+    """Give a run in doubt the result that an executor remembers.
+
+    If that leads to a retry, the run stays in doubt: the retry may have run elsewhere.
+    """
+    if report.state not in _REPORTED or not can_be_adopted(run, report.attempt):
+        return run
+    run = _at_attempt(run, report.attempt, executor)
+    run = _with(run, replace(run.status, state="RUNNING", is_notified=is_notified))
+    run = reported(run, report, run.status.session, now)
+    return run if is_finished(run) else in_doubt(run, "store went back in time")
+
+
+def _at_attempt(run: Run, attempt: int, executor: str) -> Run:
+    """Return a run without doubt, at an attempt of an executor."""
+    status = run.status
+    if attempt != status.attempt:
+        status = replace(status, attempt=attempt, assigned_at="", started_at="")
+    return _with(
+        run, replace(status, executor=executor, reason="", is_restored=False, is_in_doubt=False)
+    )
+
+
+def superseded(run: Run, user: str, now: datetime) -> Run:
+    """End a run in doubt that a user starts again. Raises `Conflict` if it is decided."""
+    if not awaits_decision(run):
+        raise Conflict(f"run {run.metadata.name} does not wait for a decision any more")
+    reason = f"its result is unknown, and {user} has started it again"
+    return _ended(run, _attempt(run, "LOST", now, reason=reason))
 
 
 def cancelled(run: Run, user: str, now: datetime) -> Run:

@@ -33,7 +33,8 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
 class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     """What was requested. `secret_arguments` is encrypted, see `parts.jobs.secrets`.
 
-    `limits` are names of limits with the number of runs that may exist below each.
+    `limits` are names of limits with the number of runs that may exist below each. A run that
+    `is_recreated` was lost with a rollback of the store, and only its executor knew it.
     """
 
     job: str = ""
@@ -50,6 +51,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     scheduled_at: str = ""
     retry_of: str = ""
     notify: tuple[Notification, ...] = ()
+    is_recreated: bool = False
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -60,6 +62,10 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     used last. `losses` counts the executors that were lost with it. `not_before` delays the next
     attempt; while `is_blocked`, that is because something is missing, such as a secret. `attempts`
     has the latest earlier ones. `slots` are the places that the run takes below limits.
+
+    After a rollback of the store, a run `is_restored` until its executor has registered again. One
+    that `is_in_doubt` may have gone further than this status says, and never starts by itself. If
+    it `is_notified`, its end was announced before the rollback.
     """
 
     state: State = "PENDING"
@@ -79,6 +85,9 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     cancelled_by: str = ""
     slots: tuple[str, ...] = ()
     attempts: tuple[Attempt, ...] = ()
+    is_restored: bool = False
+    is_in_doubt: bool = False
+    is_notified: bool = False
 
 
 class Run(Resource, frozen=True, rename="camel", omit_defaults=True):

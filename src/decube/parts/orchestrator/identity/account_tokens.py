@@ -1,13 +1,15 @@
 """Tokens of service accounts, and the users that present them.
 
 A token is valid while its account exists, and also the pod, Secret or node to which it is bound.
-The token in a Secret has no end, and is valid only as long as the Secret has it.
+The token in a Secret has no end, and is valid only as long as the Secret has it. A restore that
+brings one of these objects back does not revive its tokens: see `revocations`.
 """
 
 from __future__ import annotations
 
 import base64
 import hmac
+from datetime import datetime
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
 
     from decube.access.authentication.jwt import Jwt
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.identity.revocations import Revocations
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
     from decube.parts.orchestrator.resources.known import Known
@@ -64,7 +67,8 @@ _DECODER: Final = msgspec.json.Decoder(_Stored)
 class AccountTokens:
     """Checks tokens. Their signatures are checked once."""
 
-    def __init__(self, key: TokenKey, known: Known, clock: Clock) -> None:
+    def __init__(self, key: TokenKey, known: Known, revocations: Revocations, clock: Clock) -> None:
+        self._revocations = revocations
         self.key = key
         self._known = known
         self._clock = clock
@@ -105,14 +109,16 @@ class AccountTokens:
         """Return the user, if everything to which the token is bound still exists."""
         about = claims["kubernetes.io"]
         namespace, account = about["namespace"], about["serviceaccount"]
-        await self._check(ACCOUNTS, namespace, account)
+        await self._check(ACCOUNTS, namespace, account, claims["iat"])
         extra = {"credential-id": f"JTI={claims['jti']}"}
         for name, kind in BINDABLE.items():
             if (bound := about.get(name)) is None:
                 continue
             # The node of a pod is only a fact about it.
             if name != "node" or "pod" not in about:
-                await self._check(kind, namespace if kind.is_namespaced else "", bound)
+                await self._check(
+                    kind, namespace if kind.is_namespaced else "", bound, claims["iat"]
+                )
             if name != "secret":
                 extra |= {f"{name}-{part}": bound[part] for part in ("name", "uid") if bound[part]}
         return User(
@@ -130,18 +136,26 @@ class AccountTokens:
         namespace, name = claims[f"{_OLD}namespace"], claims[f"{_OLD}secret.name"]
         secret = await self._known.get(SECRETS, namespace, name)
         stored = "" if secret is None else secret.get("data", {}).get("token", "")
-        if not hmac.compare_digest(base64.b64decode(stored), text.encode()):
+        if secret is None or not hmac.compare_digest(base64.b64decode(stored), text.encode()):
             raise refused("its Secret does not have it any more")
+        # Such a token does not say when it was issued.
+        metadata = secret["metadata"]
+        issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
+        await self._check(SECRETS, namespace, metadata, issued_s)
         uid = claims[f"{_OLD}service-account.uid"]
         account = {"name": claims[f"{_OLD}service-account.name"], "uid": uid}
-        await self._check(ACCOUNTS, namespace, account)
+        await self._check(ACCOUNTS, namespace, account, issued_s)
         groups = groups_of_account(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _check(self, kind: ResourceKind, namespace: str, wanted: dict[str, str]) -> None:
+    async def _check(
+        self, kind: ResourceKind, namespace: str, wanted: dict[str, str], issued_s: float
+    ) -> None:
         row = await self._known.row(kind, namespace, wanted["name"])
         if row is None or _DECODER.decode(row.value).metadata.uid != wanted["uid"]:
             raise refused(f"its {kind.singular} {wanted['name']} does not exist any more")
+        if issued_s < await self._revocations.revoked_before_s(row):
+            raise refused(f"it was revoked before a restore brought its {kind.singular} back")
 
 
 def token_in_secret(key: TokenKey, account: Object, secret: str) -> str:

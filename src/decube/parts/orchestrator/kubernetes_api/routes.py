@@ -10,6 +10,7 @@ from decube.access.authorization.types import GROUP as ROLES
 from decube.access.users import ADMINISTRATORS
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.identity.account_tokens import AccountTokens
+from decube.parts.orchestrator.identity.revocations import Revocations
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
 from decube.parts.orchestrator.kubernetes_api.accept import wanted_form
 from decube.parts.orchestrator.kubernetes_api.access import Access
@@ -111,7 +112,7 @@ class Routes:
         self._feeds = feeds
         self._catalogue = feeds.catalogue
         self._definitions = feeds.definitions
-        accounts = AccountTokens(token_key, known, clock)
+        accounts = AccountTokens(token_key, known, Revocations(store, clock), clock)
         self._token_key = token_key
         self._token_requests = TokenRequests(token_key, known, clock, RandomIds())
         self.access = Access(guard, accounts, NodeAccess(feeds))

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from litestar.types import Receive, Send
 
     from decube.access.permissions import Verb
+    from decube.model.recovery import Consequence
     from decube.parts.snapshots.service import Download, Snapshots
     from decube.serving.rest.permissions import Needs
 
@@ -128,10 +129,16 @@ class SnapshotRoutes:
         """Restore a snapshot in place, with all checks if there is no body."""
         read_query(scope, ())
         restore = _restores.read(scope, body) if body else SnapshotRestore()
+        if restore.dry_run:
+            planned = await self._snapshots.preview(
+                _id(scope), skip_hash_check=restore.skip_hash_check
+            )
+            return json_answer(_OK, SnapshotRestored("", consequences=tuple(planned)))
+        found: list[Consequence] = []
         revision = await self._snapshots.restore(
-            _id(scope), skip_hash_check=restore.skip_hash_check
+            _id(scope), skip_hash_check=restore.skip_hash_check, report=found.extend
         )
-        return json_answer(_OK, SnapshotRestored(str(revision)))
+        return json_answer(_OK, SnapshotRestored(str(revision), consequences=tuple(found)))
 
     async def get_archive(self, scope: Scope) -> ASGIApp:
         """Stream a snapshot as a tar archive."""

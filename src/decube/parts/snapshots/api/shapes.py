@@ -6,6 +6,7 @@ from typing import Literal
 
 import msgspec
 
+from decube.model.recovery import Consequence
 from decube.parts.snapshots.types import SnapshotView
 
 
@@ -45,14 +46,22 @@ class SnapshotList(msgspec.Struct, frozen=True):
 
 
 class SnapshotRestore(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Options of a restore. Without the hashes, only the dump's own checks are made."""
+    """Options of a restore. Without the hashes, only the dump's own checks are made.
+
+    `dry_run` changes nothing, and only returns the consequences.
+    """
 
     skip_hash_check: bool = False
+    dry_run: bool = False
 
 
 class SnapshotRestored(msgspec.Struct, frozen=True):
-    """The new revision of the store after a restore."""
+    """The new revision of the store after a restore; "" after a dry run.
+
+    `consequences` are those for runs, schedules, credentials and bindings.
+    """
 
     restored_revision: str
     success: Literal[True] = True
     error: str = ""
+    consequences: tuple[Consequence, ...] = ()

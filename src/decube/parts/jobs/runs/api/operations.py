@@ -30,7 +30,10 @@ _PARAMETERS: Final[dict[str, Schema]] = {
     },
     "run_job": _filter("job", "Only runs of this job."),
     "run_user": _filter("user", "Only runs of this user."),
-    "run_state": _filter("state", "Only runs in this state, such as `RUNNING`."),
+    "run_state": _filter(
+        "state",
+        "Only runs in this state, such as `RUNNING`. `IN_DOUBT`: those that wait for a decision.",
+    ),
     "run_schedule": _filter("schedule", "Only runs of this schedule."),
     "run_wait": {
         "name": "wait",
@@ -110,6 +113,7 @@ RUN_ROUTES: Final = Description(
             path="/api/v1/runs/{id}/retry",
             name="retryRun",
             summary="Run a finished run again",
+            description="A run in doubt that waits for a decision ends as `LOST` first.",
             parameters=("run_id",),
             status=201,
             answers=json_of(shapes.RunFound),

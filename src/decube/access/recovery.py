@@ -1,0 +1,93 @@
+"""Plans which tokens, roles and bindings of restored data stay valid. Pure.
+
+A restore in place keeps the current rows (`restores`), so the plan only reports. Elsewhere, newer
+data can take access away but never adds any: it may be from after the accident or the attack that
+the restore undoes.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from decube.access.authentication.bearer_tokens.types import TOKENS
+from decube.access.authorization.types import GROUP
+from decube.access.state import KEY, decode_state
+from decube.model.recovery import below, decode_object, name_in
+from decube.model.server_secrets import SIGNING_KEYS_PREFIX
+from decube.objects.kind import ROOT
+
+if TYPE_CHECKING:
+    from decube.model.recovery import RecoveryPlan, Rollback
+
+RBAC: Final = f"{ROOT}kubernetes/{GROUP}/".encode()
+_TOKENS: Final = TOKENS.root.encode()
+PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC)
+
+
+def plan_access(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Add to a plan the removal of all access that later data does not have."""
+    restored, later = rollback.restored, rollback.later
+    if later is None or (KEY in restored and KEY not in later and not rollback.is_complete):
+        return  # no command deletes this key: that store was emptied, which revokes nothing
+    writes: dict[bytes, bytes | None] = {}
+    for key, value in below(_TOKENS, restored).items():
+        if key not in later:
+            writes[key] = None
+            user = decode_object(value).get("spec", {}).get("user", "?")
+            plan.report("token", name_in(key, _TOKENS), "revoked", f"of {user}: stays revoked")
+    writes |= dict.fromkeys(below(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
+    for key, value in below(RBAC, restored).items():
+        if (narrowed := _narrowed(value, later.get(key))) != value:
+            writes[key] = narrowed
+            kind, name = describe(key)
+            text = "was deleted since" if narrowed is None else "has lost subjects or rules since"
+            plan.report(kind, name, "revoked", text)
+    if rollback.is_complete:
+        return
+    if decode_state(later.get(KEY)).is_on and not decode_state(restored.get(KEY)).is_on:
+        writes[KEY] = later[KEY]
+        text = "was turned on since, and stays on: `decube access recover` creates a token"
+        plan.report("access", "control", "revoked", text)
+    plan.writes |= writes
+
+
+def describe(key: bytes) -> tuple[str, str]:
+    """Return the kind and the name of a role or binding, with its namespace."""
+    resource, _, name = name_in(key, RBAC).partition("/")
+    return resource.removesuffix("s"), name
+
+
+def _narrowed(value: bytes, later: bytes | None) -> bytes | None:
+    """Return a role or binding with only what its later version allows too; None for nothing."""
+    if later is None or later == value:
+        return later
+    item, newer = decode_object(value), decode_object(later)
+    if item.get("roleRef") != newer.get("roleRef"):
+        return None
+    narrowed: dict[str, Any] = dict(item)
+    for field in ("subjects", "rules"):
+        if item.get(field):
+            narrowed[field] = _common(field, item[field], newer.get(field) or [])
+    return value if narrowed == item else msgspec.json.encode(narrowed)
+
+
+def _common(field: str, entries: list[Any], later: list[Any]) -> list[Any]:
+    """Return the subjects that both versions have, or the rules that both allow."""
+    if field == "subjects":
+        return [subject for subject in entries if subject in later]
+    common = [rule for rule in entries if any(_covers(other, rule) for other in later)]
+    narrower = [rule for rule in later if any(_covers(other, rule) for other in entries)]
+    return common + [rule for rule in narrower if rule not in common]
+
+
+def _covers(rule: dict[str, Any], other: dict[str, Any]) -> bool:
+    """Return whether a rule allows everything that another one allows."""
+    names, other_names = (set(item.get("resourceNames") or ()) for item in (rule, other))
+    if names and not (other_names and other_names <= names):
+        return False
+    return all(
+        "*" in (allowed := rule.get(field) or ()) or set(other.get(field) or ()) <= set(allowed)
+        for field in ("verbs", "apiGroups", "resources", "nonResourceURLs")
+    )

@@ -1,0 +1,132 @@
+"""Detects that an etcd was restored from its own backup, and corrects its data.
+
+A restored etcd has a new cluster id. The timeline records the old one, once there are jobs,
+Kubernetes objects or access control, so that an unused etcd stays empty. Any server may correct the
+data: its writes are conditional on the timeline, which the last of them replaces.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+from msgspec.structs import replace
+
+from decube.daemon.recovery.reporting import log_plan
+from decube.kit.errors import Conflict, DecubeError
+from decube.model.recovery import TIMELINE_KEY, Rollback, Timeline, read_timeline
+from decube.model.timestamps import rfc3339
+from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.opening import open_settings
+from decube.store.types import (
+    Compare,
+    CompareOperator,
+    CompareTarget,
+    KeyRange,
+    Put,
+    RangeRequest,
+    Txn,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.config.sections.snapshot import SnapshotSettings
+    from decube.kit.clock import Clock
+    from decube.kit.encryption import Encryption
+    from decube.model.recovery import Rows
+    from decube.store.protocol import Store
+
+_INTERVAL_S: Final = 5.0
+_SNAPSHOTS_S_MAX: Final = 60.0
+_log = structlog.get_logger("decube.recovery")
+
+
+class EtcdTimeline:
+    """The timeline of an etcd that several servers share."""
+
+    def __init__(
+        self,
+        store: Store,
+        snapshots: SnapshotSettings,
+        directory: Path,
+        encryption: Encryption,
+        clock: Clock,
+    ) -> None:
+        self.is_recorded = False
+        self._store = store
+        self._snapshots = snapshots
+        self._directory = directory
+        self._encryption = encryption
+        self._clock = clock
+        self._checking = asyncio.Lock()
+
+    async def run(self, has_credentials: Callable[[], bool]) -> None:
+        """Check regularly until cancelled, also on a server without jobs and the orchestrator."""
+        while True:
+            with suppress(DecubeError):  # other parts report a store that is down
+                await self.check(record=has_credentials())
+            await self._clock.sleep(_INTERVAL_S)
+
+    async def check(self, *, record: bool = False) -> None:
+        """Return when the data belongs to this etcd. Raises what the store raises."""
+        while True:
+            cluster_id, timeline, _ = await self._read()
+            self.is_recorded = timeline.cluster_id == cluster_id
+            if self.is_recorded or not (record or timeline.cluster_id):
+                return
+            async with self._checking:
+                with suppress(Conflict):  # another server was faster
+                    await self._recover()
+
+    async def _read(self) -> tuple[int, Timeline, int]:
+        """Return the id of the etcd, its timeline, and the revision of that row."""
+        found = (await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
+        cluster_id = (await self._store.status()).cluster_id
+        if not found:
+            return cluster_id, Timeline(), 0
+        return cluster_id, read_timeline(found[0].value), found[0].mod_revision
+
+    async def _recover(self) -> None:
+        cluster_id, timeline, revision = await self._read()
+        if timeline.cluster_id == cluster_id:
+            return
+        unchanged = Compare(
+            KeyRange(TIMELINE_KEY), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision
+        )
+        if not timeline.cluster_id:
+            first = Put(TIMELINE_KEY, msgspec.json.encode(replace(timeline, cluster_id=cluster_id)))
+            await self._store.txn(Txn(compares=(unchanged,), success=(first,)))
+            return
+        from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
+
+        collector = planning.RowCollector(encryption=self._encryption)
+        rows = await collector.read_store(self._store)
+        later = await self._later(rows, timeline.cluster_id, collector.revision)
+        rollback = Rollback(restored=rows, later=later, now=self._clock.now())
+        plan = await asyncio.to_thread(planning.plan_recovery, rollback)
+        plan.writes[TIMELINE_KEY] = msgspec.json.encode(Timeline(cluster_id, rfc3339(rollback.now)))
+        await planning.apply_plan(plan, self._store.txn, unchanged)
+        log_plan(plan)
+
+    async def _later(self, restored: Rows, cluster_id: int, revision: int) -> Rows | None:
+        """Return the rows of the old etcd's newest snapshot, if it is newer than the backup."""
+        from decube.daemon.recovery.later import NewerSnapshots  # noqa: PLC0415 - rarely needed
+
+        identity = self._snapshots.encryption.identity_file
+        try:
+            async with asyncio.timeout(_SNAPSHOTS_S_MAX):
+                index = SnapshotIndex(open_settings(self._snapshots, self._directory)[0])
+                file = Path(identity) if identity else None
+                newer = NewerSnapshots(
+                    index, f"{cluster_id:016x}", file, self._encryption, _log.warning
+                )
+                found = await newer.read(restored, revision)
+        except (DecubeError, TimeoutError) as error:
+            _log.warning("revocations since the backup are not known", error=str(error))
+            return None
+        return None if found is None else found[0].rows

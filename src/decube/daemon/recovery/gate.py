@@ -1,0 +1,95 @@
+"""A store whose users never see data that went back in time before it is corrected."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import Unavailable
+from decube.store.delegating import DelegatingStore
+from decube.store.types import Put, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.daemon.recovery.etcd_timeline import EtcdTimeline
+    from decube.store.delegating import Pending, Result
+    from decube.store.protocol import Store
+    from decube.store.types import RangeRequest, RangeResult, TxnResult
+
+_WAIT_S_MAX: Final = 30.0
+
+
+class GatedStore(DelegatingStore):
+    """The store of jobs and the orchestrator. Their calls wait while it is paused.
+
+    An etcd is restored without this server. That ends all watches, so `timeline` is checked when a
+    cache loads, which it does with serializable reads.
+    """
+
+    def __init__(self, store: Store) -> None:
+        super().__init__(store)
+        self.timeline: EtcdTimeline | None = None
+        self._open = asyncio.Event()
+        self._open.set()
+        self._idle = asyncio.Event()
+        self._writes = 0
+
+    async def pause(self) -> None:
+        """Hold new calls, and return when the transactions in flight have ended."""
+        self._open.clear()
+        self._idle.clear()
+        if self._writes:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_WAIT_S_MAX):
+                    await self._idle.wait()
+
+    def resume(self) -> None:
+        """Continue after `pause`."""
+        self._open.set()
+
+    def _call(self, operation: str, call: Callable[[Store], Pending[Result]]) -> Pending[Result]:
+        is_free = self._open.is_set() or operation == "status"
+        return call(self._store) if is_free else self._when_open(call)
+
+    async def _when_open(self, call: Callable[[Store], Pending[Result]]) -> Result:
+        await self._wait_until_open()
+        return await call(self._store)
+
+    async def _wait_until_open(self) -> None:
+        try:
+            async with asyncio.timeout(_WAIT_S_MAX):
+                await self._open.wait()
+        except TimeoutError:
+            raise Unavailable("the store is being restored: try again in a moment") from None
+
+    async def range(self, request: RangeRequest) -> RangeResult:
+        """Read keys; see `Store.range`."""
+        is_load = request.serializable and request.range.end and not request.revision
+        if self.timeline is not None and is_load:
+            await self.timeline.check()
+        if not self._open.is_set():
+            await self._wait_until_open()
+        return await self._store.range(request)
+
+    async def txn(self, request: Txn) -> TxnResult:
+        """Evaluate a transaction; see `Store.txn`."""
+        if self.timeline is not None and not self.timeline.is_recorded and _has_put(request):
+            await self.timeline.check(record=True)
+        if not self._open.is_set():
+            await self._wait_until_open()
+        self._writes += 1
+        try:
+            return await self._store.txn(request)
+        finally:
+            self._writes -= 1
+            if not self._writes:
+                self._idle.set()
+
+
+def _has_put(request: Txn) -> bool:
+    return any(
+        isinstance(operation, Put) or (isinstance(operation, Txn) and _has_put(operation))
+        for operation in request.success
+    )

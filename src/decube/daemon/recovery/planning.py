@@ -1,0 +1,129 @@
+"""Reads the rows that a recovery needs, combines the plans of all parts, and applies them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.access import recovery as access
+from decube.kit.errors import Conflict
+from decube.model.recovery import TIMELINE_KEY, RecoveryPlan, Timeline
+from decube.model.server_secrets import SIGNING_KEYS_PREFIX
+from decube.model.timestamps import rfc3339
+from decube.objects.kind import ROOT
+from decube.parts.jobs import recovery as jobs
+from decube.parts.orchestrator.identity import recovery as kubernetes
+from decube.store.embedded.dump_contents import scan_dump
+from decube.store.pages import read_all
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterable, Awaitable, Callable, Collection, Iterator, Mapping
+
+    from decube.kit.encryption import Encryption
+    from decube.model.recovery import Rollback, Rows
+    from decube.store.protocol import Store
+    from decube.store.types import Compare, Operation, TxnResult
+
+    Write = Callable[[Txn], Awaitable[TxnResult]]
+
+RUNS: Final = f"{ROOT}runs/".encode()
+_JOBS: Final = f"{ROOT}jobs/".encode()
+_JOB_PREFIXES: Final = (_JOBS, *jobs.PREFIXES)
+_PREFIXES: Final = tuple(sorted((*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.PREFIXES)))
+_END: Final = KeyRange.prefix(_PREFIXES[-1]).end
+_OPERATIONS_MAX: Final = 100
+_TXN_BYTES_MAX: Final = 256 * 1024
+
+
+class RowCollector:
+    """Collects the rows that the plans read, from a store, a dump or a log.
+
+    For later data, `restored` are the keys of the restored rows. Without the `encryption` of a
+    Secret, each change of it counts as the end of the tokens that are bound to it.
+    """
+
+    def __init__(
+        self, restored: Collection[bytes] = (), encryption: Encryption | None = None
+    ) -> None:
+        self.rows: Rows = {}
+        self.revision = 0
+        """The latest change of a row that was read from a store, signing keys aside."""
+        self._results = jobs.result_keys(restored)
+        self._encryption = encryption
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Take a row, if it is needed."""
+        if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped(key):
+            return
+        if key.startswith(kubernetes.SUMMARIZED):
+            value = kubernetes.summary(key, value, self._encryption)
+        self.rows[key] = b"" if key.startswith(_JOBS) else value
+
+    def _is_skipped(self, key: bytes) -> bool:
+        """Return whether a key is a pod of the flat API. Namespaces sort before pods."""
+        return key.startswith(kubernetes.PODS) and kubernetes.SYSTEM_NAMESPACE not in self.rows
+
+    async def read_dump(self, pieces: AsyncIterable[bytes]) -> Rows:
+        """Read a snapshot as far as necessary. Raises `Corrupt`."""
+        await scan_dump(pieces, self.put, _END)
+        return self.rows
+
+    async def read_store(self, store: Store, *, only_jobs: bool = False) -> Rows:
+        """Read a store. Raises what it raises."""
+        for prefix in _JOB_PREFIXES if only_jobs else _PREFIXES:
+            if not self._is_skipped(prefix):
+                async for row in read_all(store, KeyRange.prefix(prefix)):
+                    self.put(row.key, row.value)
+                    if not row.key.startswith(SIGNING_KEYS_PREFIX):
+                        self.revision = max(self.revision, row.mod_revision)
+        keys = sorted(self._results)
+        for start in range(0, len(keys), _OPERATIONS_MAX):
+            reads = (
+                RangeRequest(range=KeyRange(key)) for key in keys[start : start + _OPERATIONS_MAX]
+            )
+            for found in (await store.txn(Txn(success=tuple(reads)))).results:
+                if isinstance(found, RangeResult) and found.kvs:
+                    self.put(found.kvs[0].key, found.kvs[0].value)
+        return self.rows
+
+
+def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPlan:
+    """Return all corrections for a rollback. `end_tokens` revokes those of service accounts."""
+    plan = RecoveryPlan()
+    jobs.plan_jobs(rollback, plan)
+    if rollback.cause == "restore":
+        access.plan_access(rollback, plan)
+        kubernetes.plan_kubernetes(rollback, plan)
+    if end_tokens:
+        kubernetes.revoke_account_tokens(rollback, plan)
+    if any(key.startswith(_JOB_PREFIXES) for key in (*rollback.restored, *plan.writes)):
+        timeline = Timeline(rolled_back_at=rfc3339(rollback.now), cause=rollback.cause)
+        plan.writes[TIMELINE_KEY] = msgspec.json.encode(timeline)
+    else:
+        # It may name the etcd from which the snapshot was taken.
+        plan.writes[TIMELINE_KEY] = None
+    return plan
+
+
+async def apply_plan(plan: RecoveryPlan, write: Write, condition: Compare | None = None) -> None:
+    """Write a plan. Raises `Conflict` if a condition stops to hold, and what the store raises."""
+    compares = () if condition is None else (condition,)
+    for operations in _batches(plan.writes):
+        if not (await write(Txn(compares=compares, success=operations))).succeeded:
+            raise Conflict("another server has recovered the store")
+
+
+def _batches(writes: Mapping[bytes, bytes | None]) -> Iterator[tuple[Operation, ...]]:
+    """Yield puts before deletions, so that a crash loses no moved row, and the timeline last."""
+    batch: list[Operation] = []
+    size_bytes = 0
+    for key in sorted(writes, key=lambda key: (key == TIMELINE_KEY, writes[key] is None)):
+        value = writes[key]
+        size_bytes += len(key) + len(value or b"")
+        if batch and (len(batch) == _OPERATIONS_MAX or size_bytes > _TXN_BYTES_MAX):
+            yield tuple(batch)
+            batch, size_bytes = [], len(key) + len(value or b"")
+        batch.append(Delete(KeyRange(key)) if value is None else Put(key, value))
+    yield tuple(batch)

@@ -1,0 +1,99 @@
+"""Recovery: what is corrected in a store that went back in time, by a restore or a promotion.
+
+Runs may have executed and credentials may have been revoked since the data was written. Each part
+plans its corrections with a pure function of a `Rollback`, so that a dry run and the restore itself
+report the same. `daemon/recovery` reads the rows and applies the plans.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+
+import msgspec
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+Rows: TypeAlias = dict[bytes, bytes]
+Outcome = Literal["finished", "continues", "in_doubt", "skipped", "removed", "revoked", "valid"]
+
+TIMELINE_KEY: Final = b"/decube/timeline"
+
+
+class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The row at `TIMELINE_KEY`: when and why the store last went back in time.
+
+    `cluster_id` is that of the etcd that has the data. Another id means that etcd was restored.
+    """
+
+    cluster_id: int = 0
+    rolled_back_at: str = ""
+    cause: Literal["restore", "promotion"] = "restore"
+
+
+def read_timeline(value: bytes) -> Timeline:
+    """Decode the row. A damaged one counts as absent, and is replaced with the next write."""
+    try:
+        return msgspec.json.decode(value, type=Timeline)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return Timeline()
+
+
+class Consequence(msgspec.Struct, frozen=True):
+    """What a restore means for one run, schedule, notification, credential or binding."""
+
+    kind: str
+    name: str
+    outcome: Outcome
+    message: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rollback:
+    """The rows that a store went back to, and what is known about the time after them.
+
+    `later` has the same ranges from newer data, or is None. With `is_complete` nothing happened
+    after `later`: it is the store that a restore in place replaces.
+    """
+
+    restored: Mapping[bytes, bytes]
+    now: datetime
+    later: Mapping[bytes, bytes] | None = None
+    is_complete: bool = False
+    cause: Literal["restore", "promotion"] = "restore"
+
+
+@dataclass(slots=True)
+class RecoveryPlan:
+    """New values by key, None for a deletion, and what they mean for the operator.
+
+    Tokens that are issued before `not_before_s` would count as revoked.
+    """
+
+    writes: dict[bytes, bytes | None] = field(default_factory=dict)
+    consequences: list[Consequence] = field(default_factory=list)
+    not_before_s: int = 0
+
+    def report(self, kind: str, name: str, outcome: Outcome, message: str) -> None:
+        """Add a consequence."""
+        self.consequences.append(Consequence(kind, name, outcome, message))
+
+
+def below(prefix: bytes, rows: Mapping[bytes, bytes] | None) -> Rows:
+    """Return the rows with a prefix."""
+    return {key: value for key, value in (rows or {}).items() if key.startswith(prefix)}
+
+
+def name_in(key: bytes, prefix: bytes) -> str:
+    """Return the rest of a key after its prefix, for a message."""
+    return key.removeprefix(prefix).decode(errors="backslashreplace")
+
+
+def decode_object(value: bytes) -> dict[str, Any]:
+    """Return the JSON object of a row; an empty one for a damaged row."""
+    try:
+        return msgspec.json.decode(value, type=dict[str, Any])
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return {}

@@ -1,0 +1,214 @@
+"""Plans which Kubernetes credentials and bindings of restored data stay valid. Pure.
+
+| deleted since the snapshot | after the restore |
+|---|---|
+| service account, pod, Secret | is back, but its old tokens stay revoked (`revocations`) |
+| node | stays deleted, with its pods, whose Secrets its certificate could read |
+| join token | stays deleted; without complete later data, all are deleted |
+
+Roles and bindings outlive a restore in place. Those of a namespace that it removes are deleted, so
+that they do not apply to the next namespace with that name.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.access.recovery import RBAC, describe
+from decube.kit.encryption import UnknownSecret, UnreadableValue
+from decube.model.recovery import below, decode_object, name_in
+from decube.objects.kind import ROOT
+from decube.parts.orchestrator.identity.revocations import REVOCATIONS, revocation_key
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.kit.encryption import Encryption
+    from decube.model.recovery import RecoveryPlan, Rollback
+
+_CORE: Final = f"{ROOT}kubernetes/core/".encode()
+_NAMESPACES: Final = _CORE + b"namespaces/"
+_NODES: Final = _CORE + b"nodes/"
+_ACCOUNTS: Final = _CORE + b"serviceaccounts/"
+_SECRETS: Final = _CORE + b"secrets/"
+_JOIN_TOKENS: Final = _SECRETS + b"kube-system/node-token-"
+PODS: Final = f"{ROOT}pods/".encode()
+SYSTEM_NAMESPACE: Final = _NAMESPACES + b"kube-system"
+"""Exists in each store on which the orchestrator ran. Its uid identifies the cluster."""
+SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
+"""The plan reads the `summary` of these rows."""
+PREFIXES: Final = (REVOCATIONS, *SUMMARIZED)
+_PERMANENT: Final = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
+_TOKEN_TYPE: Final = "kubernetes.io/service-account-token"  # noqa: S105 - a type
+
+
+class _Metadata(msgspec.Struct):
+    uid: str = ""
+
+
+class _Spec(msgspec.Struct, rename="camel"):
+    node_name: str = ""
+
+
+class _Data(msgspec.Struct):
+    token: str = ""
+
+
+class _Object(msgspec.Struct):
+    metadata: _Metadata = msgspec.field(default_factory=_Metadata)
+    spec: _Spec | None = None
+    type: str = ""
+    data: _Data | None = None
+    encrypted: str = ""
+
+
+class _Summary(msgspec.Struct, array_like=True):
+    """`identity` changes when the tokens that are bound to an object end."""
+
+    identity: str
+    node: str = ""
+    is_token: bool = False
+
+
+_OBJECTS: Final = msgspec.json.Decoder(_Object)
+_SUMMARIES: Final = msgspec.json.Decoder(_Summary)
+
+
+def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
+    """Return what the plan needs of a row. A row that cannot be read changes with each write."""
+    try:
+        item = _OBJECTS.decode(value)
+        if item.encrypted and encryption is not None:
+            item = _OBJECTS.decode(encryption.decrypt(item.encrypted, "secret", key))
+    except (msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue):
+        item = _Object()
+    identity, is_token = item.metadata.uid, item.type == _TOKEN_TYPE
+    if is_token and item.data is not None:
+        identity += hashlib.sha256(item.data.token.encode()).hexdigest()
+    node = item.spec.node_name if item.spec is not None else ""
+    identity = identity or hashlib.sha256(value).hexdigest()
+    return msgspec.json.encode(_Summary(identity, node, is_token))
+
+
+def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Add to a plan what keeps revoked credentials revoked, and removes orphaned bindings."""
+    restored, later = rollback.restored, rollback.later or {}
+    # In another cluster, or an emptied store, an absent object was never revoked.
+    is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
+        SYSTEM_NAMESPACE
+    )
+    _plan_records(rollback, plan)
+    for key in below(_JOIN_TOKENS, restored):
+        if not (is_related and rollback.is_complete and key in later):
+            plan.writes[key] = None
+            text = "is deleted: `decube nodes token create` creates a new one"
+            plan.report("join-token", name_in(key, _JOIN_TOKENS), "revoked", text)
+    if is_related:
+        _plan_nodes(restored, later, plan)
+        _plan_revocations(rollback, later, plan)
+    if rollback.is_complete:
+        _plan_bindings(restored, later, plan)
+        return
+    for prefix, kind in ((_NODES, "node"), (_SECRETS, "secret")):
+        for key, value in below(prefix, restored).items():
+            is_credential = prefix == _NODES or _SUMMARIES.decode(value).is_token
+            if (
+                is_credential
+                and key not in plan.writes
+                and not plan.writes.get(revocation_key(key))
+            ):
+                what = "certificate" if prefix == _NODES else "token"
+                plan.report(kind, name_in(key, prefix), "valid", f"its {what} is valid")
+
+
+def revoke_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Add to a plan the revocation of the tokens of all service accounts."""
+    for key in below(_ACCOUNTS, rollback.restored):
+        _revoke(key, rollback, plan)
+    plan.consequences = [
+        item for item in plan.consequences if (item.kind, item.outcome) != ("secret", "valid")
+    ]
+
+
+def _plan_records(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Keep the records of earlier restores, as far as their objects exist."""
+    records = below(REVOCATIONS, rollback.restored) | below(REVOCATIONS, rollback.later)
+    for key, value in records.items():
+        exists = ROOT.encode() + key.removeprefix(REVOCATIONS) in rollback.restored
+        plan.writes[key] = value if exists else None
+
+
+def _plan_nodes(
+    restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
+) -> None:
+    deleted = {name_in(key, _NODES) for key in below(_NODES, restored) if key not in later}
+    for name in sorted(deleted):
+        plan.writes[_NODES + name.encode()] = None
+        plan.report("node", name, "revoked", "was deleted since, and stays deleted with its pods")
+    for key, value in below(PODS, restored if deleted else None).items():
+        if _SUMMARIES.decode(value).node in deleted:
+            plan.writes[key] = None
+
+
+def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan) -> None:
+    for prefix in (_ACCOUNTS, _SECRETS, PODS, _NODES):
+        for key, value in below(prefix, rollback.restored).items():
+            item = _SUMMARIES.decode(value)
+            is_same = key in later and _SUMMARIES.decode(later[key]).identity == item.identity
+            if is_same or key in plan.writes:
+                continue
+            _revoke(key, rollback, plan)
+            if prefix == _ACCOUNTS:
+                text = "is back, but its earlier tokens stay revoked"
+                plan.report("serviceaccount", name_in(key, prefix), "revoked", text)
+            elif item.is_token:
+                text = "its token stays revoked: create the Secret again for a new one"
+                plan.report("secret", name_in(key, prefix), "revoked", text)
+
+
+def _revoke(key: bytes, rollback: Rollback, plan: RecoveryPlan) -> None:
+    # Tokens say only in which second they were issued.
+    plan.not_before_s = math.floor(rollback.now.timestamp()) + 1
+    plan.writes[revocation_key(key)] = b"%d" % plan.not_before_s
+
+
+def _plan_bindings(
+    restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
+) -> None:
+    """Remove the roles, bindings and subjects of namespaces that are gone or replaced."""
+    removed = {
+        name_in(key, _NAMESPACES)
+        for key, value in below(_NAMESPACES, later).items()
+        if restored.get(key) != value
+    } - _PERMANENT
+    for key, value in below(RBAC, later if removed else None).items():
+        kind, name = describe(key)
+        namespace = name.partition("/")[0] if kind in ("role", "rolebinding") else ""
+        if namespace in removed:
+            plan.writes[key] = None
+            plan.report(kind, name, "removed", f"the snapshot lacks its namespace {namespace}")
+            continue
+        item = decode_object(value)
+        subjects = item.get("subjects") or []
+        kept = [subject for subject in subjects if _namespace_of(subject) not in removed]
+        if kept != subjects:
+            plan.writes[key] = msgspec.json.encode({**item, "subjects": kept})
+            text = "loses the service accounts of namespaces that the snapshot lacks"
+            plan.report(kind, name, "revoked", text)
+
+
+def _namespace_of(subject: object) -> str:
+    """Return the namespace of the service accounts that a subject names, or ""."""
+    match subject:
+        case {"kind": "ServiceAccount", "namespace": str(namespace)}:
+            return namespace
+        case {"name": str(name)} if name.startswith(
+            ("system:serviceaccount:", "system:serviceaccounts:")
+        ):
+            return name.split(":")[2]
+        case _:
+            return ""

@@ -1,0 +1,63 @@
+"""Tokens that stay revoked although a restore has brought their object back.
+
+Deleting a service account, pod, Secret or node revokes the tokens that are bound to it. A restore
+brings the object back with its uid, and records that the tokens issued until then stay revoked:
+
+    /decube/access/revocations/kubernetes/core/serviceaccounts/web/deployer    1767225600
+
+Each restore removes the records of objects that it does not contain.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.objects.kind import ROOT
+from decube.store.types import KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from decube.kit.clock import Clock
+    from decube.store.protocol import Store
+    from decube.store.types import KeyValue
+
+REVOCATIONS: Final = f"{ROOT}access/revocations/".encode()
+_FRESH_S: Final = 1.0
+_CACHED_MAX: Final = 4096
+
+
+class _Lookup(NamedTuple):
+    row: KeyValue
+    read_at_s: float
+    revoked_before_s: float
+
+
+def revocation_key(key: bytes) -> bytes:
+    """Return the key of the record about the object with a key."""
+    return REVOCATIONS + key.removeprefix(ROOT.encode())
+
+
+class Revocations:
+    """Reads the records. The result for a version of an object is cached for a second."""
+
+    def __init__(self, store: Store, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._lookups: dict[bytes, _Lookup] = {}
+
+    async def revoked_before_s(self, row: KeyValue) -> float:
+        """Return the time before which the tokens bound to an object are revoked, or 0."""
+        now_s = self._clock.monotonic_s()
+        known = self._lookups.get(row.key)
+        if known is not None and known.row is row and now_s - known.read_at_s < _FRESH_S:
+            return known.revoked_before_s
+        request = RangeRequest(range=KeyRange(revocation_key(row.key)), serializable=True)
+        found = (await self._store.range(request)).kvs
+        try:
+            before_s: float = int(found[0].value) if found else 0
+        except ValueError:
+            before_s = math.inf  # a damaged record must not revive tokens
+        if len(self._lookups) >= _CACHED_MAX:
+            self._lookups.clear()
+        self._lookups[row.key] = _Lookup(row, now_s, before_s)
+        return before_s

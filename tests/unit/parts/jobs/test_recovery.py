@@ -1,0 +1,128 @@
+"""The plan for runs, schedules and notifications after a rollback, and what dispatchers do then."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import pytest
+from tests.support.jobs import FakeExecutor, dispatching
+from tests.support.queued_runs import queue
+from tests.support.stores import embedded
+
+from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Conflict
+from decube.model.recovery import RecoveryPlan, Rollback
+from decube.objects.unreadable import UnreadableRows
+from decube.parts.jobs.protocol import AttemptId, Report
+from decube.parts.jobs.runs.rows import RunRows
+from decube.parts.jobs.runs.states import awaits_decision
+from decube.parts.jobs.types import Notification, Retries, Task
+
+if TYPE_CHECKING:
+    from decube.store.protocol import Store
+
+NOW = datetime(2026, 1, 31, 12, 30, tzinfo=UTC)
+HOURLY = b"/decube/schedules/hourly"
+NOTIFICATION = b"/decube/notifications/1851234567890123456.0"
+
+
+def schedule(decided_until: str) -> bytes:
+    spec = {"job": "a", "cron": "0 * * * *", "newer_field": 1}
+    status = {"decided_until": f"2026-01-31T{decided_until}:00Z"}
+    return msgspec.json.encode({"metadata": {"name": "hourly"}, "spec": spec, "status": status})
+
+
+def plan_of(restored: dict[bytes, bytes], **facts: Any) -> RecoveryPlan:  # noqa: ANN401
+    return plan_recovery(Rollback(restored=restored, now=NOW, **facts))
+
+
+@pytest.mark.parametrize(
+    ("facts", "decided_until", "outcome"),
+    [
+        ({}, "12:00", "skipped"),
+        ({"later": {HOURLY: schedule("11:00")}}, "12:00", "skipped"),
+        ({"later": {}, "is_complete": True}, "12:00", "skipped"),
+        ({"later": {HOURLY: schedule("11:00")}, "is_complete": True}, "11:00", "continues"),
+    ],
+)
+def test_a_schedule_runs_only_times_that_are_known_to_have_had_no_run(
+    facts: dict[str, Any], decided_until: str, outcome: str
+) -> None:
+    """A restored schedule started the run of its latest time again."""
+    plan = plan_of({HOURLY: schedule("09:00")}, **facts)
+    stored = msgspec.json.decode(plan.writes[HOURLY] or b"")
+    assert stored["status"]["decided_until"] == f"2026-01-31T{decided_until}:00Z"
+    assert stored["spec"]["newer_field"] == 1
+    assert [item.outcome for item in plan.consequences] == [outcome]
+
+
+def test_notifications_are_sent_again_only_after_a_promotion() -> None:
+    unsent = {NOTIFICATION: b"{}"}
+    assert plan_of(unsent).writes[NOTIFICATION] is None
+    assert plan_of(unsent, later={}, is_complete=True).writes[NOTIFICATION] is None
+    assert plan_of(unsent, later=unsent, is_complete=True).writes[NOTIFICATION] == b"{}"
+    assert NOTIFICATION not in plan_of(unsent, cause="promotion").writes
+
+
+async def roll_back(store: Store) -> None:
+    rows = await RowCollector().read_store(store)
+    await apply_plan(plan_recovery(Rollback(restored=rows, now=SystemClock().now())), store.txn)
+
+
+async def test_a_run_that_no_executor_knows_is_lost_and_not_retried() -> None:
+    """With the default policy it was queued again, although it may have succeeded."""
+    async with embedded() as store, dispatching(store) as dispatcher:
+        (run_id,) = await queue(store)
+        executor = await FakeExecutor.connect(dispatcher)
+        await executor.work(wait_s=20)
+        await roll_back(store)
+        await dispatcher.runs.wait_until((await store.status()).revision)
+        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        with pytest.raises(Conflict, match="register again"):
+            await executor.work()
+        rows = RunRows(store, UnreadableRows())
+        dispatcher.sessions.lease_s = 0
+        await dispatcher.end_lost()
+        status = (await rows.get(run_id)).status
+        assert (status.state, bool(status.finished_at)) == ("LOST", True)
+
+
+async def test_an_executor_has_time_to_return_and_its_run_counts_for_limits() -> None:
+    async with embedded() as store, dispatching(store) as dispatcher:
+        assigned = await queue(store)
+        await (await FakeExecutor.connect(dispatcher)).work(wait_s=20)
+        (queued,) = await queue(store, limits={"job/a": 1})
+        await roll_back(store)
+        await dispatcher.runs.wait_until((await store.status()).revision)
+        await dispatcher.sessions.cache.wait_until((await store.status()).revision)
+        await dispatcher.end_lost()
+
+        resumed = (AttemptId(assigned[0], 1), AttemptId(queued, 2))
+        executor = await FakeExecutor.connect(dispatcher, resumed=resumed)
+        rows = RunRows(store, UnreadableRows())
+        for attempt in resumed:
+            status = (await rows.get(attempt.run)).status
+            assert (status.state, status.attempt) == ("RUNNING", attempt.attempt)
+        await queue(store, limits={"job/a": 1})
+        await dispatcher.runs.wait_until((await store.status()).revision)
+        assert not (await executor.work()).assignments
+
+
+async def test_a_remembered_result_is_neither_retried_nor_announced_again() -> None:
+    async with embedded() as store, dispatching(store) as dispatcher:
+        notify = (Notification("webhook", to="http://127.0.0.1/"),)
+        failed, succeeded = await queue(store, 2, task=Task(retries=Retries(max=3)), notify=notify)
+        await roll_back(store)
+        results = (
+            Report(run=failed, attempt=1, state="FAILED", exit_code=1),
+            Report(run=succeeded, attempt=1, state="SUCCEEDED", exit_code=0),
+        )
+        await FakeExecutor.connect(dispatcher, results=results, resumed=(AttemptId(failed, 1),))
+        rows = RunRows(store, UnreadableRows())
+        assert awaits_decision(await rows.get(failed))
+        assert (await rows.get(succeeded)).status.state == "SUCCEEDED"
+        left = await RowCollector().read_store(store)
+        assert not [key for key in left if key.startswith(b"/decube/notifications/")]
