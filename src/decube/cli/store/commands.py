@@ -1,16 +1,28 @@
-"""`decube store`: reads the files of a store without a server."""
+"""`decube store`: reads and repairs a store without a server."""
 
+import os
+from functools import partial
 from pathlib import Path
-from typing import Annotated, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
 
 from cyclopts import App, Parameter
 
-from decube.kit.errors import Invalid, Unavailable, system_reason
+from decube.cli.configuration import ConfigFile
+from decube.cli.confirmation import Yes, confirm
+from decube.cli.failures import report
+from decube.cli.options import OUTPUT, Credentials
+from decube.cli.output import print_line, print_object
+from decube.cli.table import print_table
+from decube.kit.errors import Corrupt, Invalid, Unavailable, system_reason
+
+if TYPE_CHECKING:
+    from decube.daemon.recovery.planning import Write
+    from decube.store.protocol import Store
 
 # The first bytes of each file of a store, in all versions (docs/internals/store-format.md).
 _MAGIC: Final = b"DECUBE"
 
-app = App(name="store", help="Read the files of a store that is not running.", version_flags=[])
+app = App(name="store", help="Read and repair a store without a server.", version_flags=[])
 
 
 @app.command(name="dump-log")
@@ -62,6 +74,114 @@ def dump_log(
         # The usual hint is about a server, which this command does not use.
         error.details = {"hint": "", **error.details}
         raise
+
+
+@app.command
+def repair(
+    *,
+    data_dir: Annotated[
+        Path | None, Parameter(help="The data directory of a server that is not running.")
+    ] = None,
+    config: ConfigFile = None,
+    endpoints: Annotated[
+        str, Parameter(help="The endpoints of the etcd that has the data, by commas.")
+    ] = "",
+    credentials: Annotated[Credentials, Parameter(name="*")] = Credentials(),
+    dry_run: Annotated[
+        bool, Parameter(negative=(), help="Only list the rows. Exit code 12 if there are any.")
+    ] = False,
+    yes: Yes = False,
+    output: Annotated[Literal["table", "json", "yaml"], OUTPUT] = "table",
+) -> None:
+    """List the rows of DeCube's objects that cannot be read, and repair them.
+
+    A damaged state of access control is replaced by "on". Other rows are deleted.
+    All of them are first saved in a file: in the data directory, or with
+    --endpoints in the current one. Keys of other programs are never touched.
+    Without options, it finds the data directory as `decube up` does.
+
+    For example:
+
+        decube store repair --data-dir /var/lib/decube --dry-run
+        decube store repair --data-dir /var/lib/decube
+        decube store repair --endpoints 10.0.0.1:2379 --yes
+    """
+    import asyncio
+
+    from decube.cli.kv.target import EtcdTarget, with_store
+
+    if endpoints and (data_dir or config):
+        raise Invalid("give either --endpoints or a data directory", field="endpoints")
+    options = _Repair(dry_run=dry_run, yes=yes, is_table=output == "table")
+    if endpoints:
+        target = EtcdTarget(**vars(credentials), endpoints=endpoints)
+        work = with_store(target, lambda store: _repair(store, store.txn, Path(), options))
+    else:
+        work = _repair_directory(data_dir, config, options)
+    result = asyncio.run(work)
+    if output != "table":
+        print_object(result, output)
+    elif not result["rows"]:
+        print_line("no damaged rows")
+    elif result["repaired"]:
+        print_line(f"{len(result['rows'])} repaired; the old values are in {result['saved_in']}")
+    if dry_run and result["rows"]:
+        raise Corrupt("the store has damaged rows", hint="run this command without --dry-run")
+
+
+class _Repair(NamedTuple):
+    dry_run: bool
+    yes: bool
+    is_table: bool
+
+
+async def _repair_directory(
+    data_dir: Path | None, config: Path | None, options: _Repair
+) -> dict[str, Any]:
+    from decube.cli.start import Given
+    from decube.daemon import data_directory
+    from decube.daemon.store import log_below, log_directories, open_embedded
+
+    given = (("--data-dir", str(data_dir)),) if data_dir is not None else ()
+    settings = Given(config, given).loaded().settings
+    if settings.store.backend != "embedded":
+        raise Invalid(
+            f"the data of the backend {settings.store.backend} is not in the data directory",
+            field="endpoints",
+            hint="give its etcd port with --endpoints",
+        )
+    directory = data_directory.choose(settings.node.data_dir, os.environ)
+    log_below(log_directories(settings, directory)[0])  # opening would create a store
+    store = await open_embedded(settings, directory)
+    try:
+        return await _repair(store, partial(store.txn, beyond_quota=True), directory, options)
+    finally:
+        await store.close()
+
+
+async def _repair(
+    store: "Store", write: "Write", directory: Path, options: _Repair
+) -> dict[str, Any]:
+    from decube.access.state import KEY
+    from decube.cli.store.repair import find_damage, repair_rows, save_rows
+
+    damaged = await find_damage(store)
+    rows = [item.view() for item in damaged]
+    if rows and options.is_table:
+        table = [(row["key"], row["repair"], row["problem"]) for row in rows]
+        print_table(("KEY", "REPAIR", "PROBLEM"), table)
+    if options.dry_run or not damaged:
+        return {"rows": rows, "repaired": False}
+    confirm(f"repair the damaged rows ({len(rows)})", yes=options.yes)
+    file = save_rows(damaged, directory)
+    await repair_rows(damaged, write)
+    if any(item.row.key == KEY for item in damaged):
+        report(
+            "access control is on",
+            "on the running server, `decube access recover` creates a token and `decube access "
+            "off` turns it off",
+        )
+    return {"rows": rows, "repaired": True, "saved_in": str(file)}
 
 
 def _check_ours(file: Path) -> None:

@@ -1,0 +1,143 @@
+"""`decube store repair`: finds the rows of DeCube that cannot be read, and repairs them."""
+
+from __future__ import annotations
+
+import base64
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+
+import msgspec
+
+from decube.access.authentication.bearer_tokens.types import TOKENS
+from decube.access.authentication.signed_tokens.keys import SIGNING_KEYS
+from decube.access.authorization.kinds import (
+    CLUSTER_ROLE_BINDINGS,
+    CLUSTER_ROLES,
+    ROLE_BINDINGS,
+    ROLES,
+)
+from decube.access.state import KEY, AccessState
+from decube.kit.clock import SystemClock
+from decube.kit.durable_files import replace_file, sync_directory
+from decube.kit.errors import Conflict, Unavailable, system_reason
+from decube.kit.escaping import escaped
+from decube.model.recovery import TIMELINE_KEY, Timeline
+from decube.model.server_secrets import SERVER_SECRETS
+from decube.model.timestamps import rfc3339
+from decube.objects.kind import ROOT
+from decube.parts.jobs.definitions.service import JOBS
+from decube.parts.jobs.dispatch.types import EXECUTORS
+from decube.parts.jobs.octavius.registrations import OCTAVIUS_EXECUTORS
+from decube.parts.jobs.runs.rows import FINISHED, RUNS
+from decube.parts.jobs.schedules.types import SCHEDULES
+from decube.parts.leases.service import LEASES
+from decube.parts.orchestrator.identity.revocations import REVOCATIONS
+from decube.store.pages import read_all
+from decube.store.types import (
+    Compare,
+    CompareOperator,
+    CompareTarget,
+    Delete,
+    KeyRange,
+    Put,
+    Txn,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+    from decube.daemon.recovery.planning import Write
+    from decube.objects.kind import Kind
+    from decube.store.protocol import Store
+    from decube.store.types import KeyValue
+
+_KINDS: Final[tuple[Kind[Any], ...]] = (
+    *(TOKENS, SIGNING_KEYS, ROLES, CLUSTER_ROLES, ROLE_BINDINGS, CLUSTER_ROLE_BINDINGS),
+    *(JOBS, RUNS, FINISHED, SCHEDULES, EXECUTORS, OCTAVIUS_EXECUTORS, LEASES),
+)
+_KUBERNETES: Final = f"{ROOT}kubernetes/".encode()
+_NOT_OBJECTS: Final = (_KUBERNETES + b"reserved/", _KUBERNETES + b"servers/")
+_DECODERS: Final[dict[bytes, msgspec.json.Decoder[Any]]] = {
+    KEY: msgspec.json.Decoder(AccessState),
+    TIMELINE_KEY: msgspec.json.Decoder(Timeline),
+    REVOCATIONS: msgspec.json.Decoder(int),
+    **{kind.root.encode(): msgspec.json.Decoder(kind.type) for kind in _KINDS},
+    **dict.fromkeys(
+        (_KUBERNETES, f"{ROOT}pods/".encode(), f"{ROOT}job-secrets/".encode()),
+        msgspec.json.Decoder(dict[str, msgspec.Raw]),
+    ),
+}
+"""By the start of the key; the first one that fits counts."""
+_CLOCK: Final = SystemClock()
+
+
+class DamagedRow(NamedTuple):
+    """A row that cannot be read, and its new value; None deletes it."""
+
+    row: KeyValue
+    problem: str
+    value: bytes | None
+
+    def view(self) -> dict[str, str]:
+        """Return what the command prints."""
+        repair: Literal["delete", "replace"] = "delete" if self.value is None else "replace"
+        return {"key": escaped(self.row.key), "problem": self.problem, "repair": repair}
+
+
+async def find_damage(store: Store) -> list[DamagedRow]:
+    """Read all rows of DeCube's own objects. Raises what the store raises."""
+    return [
+        DamagedRow(row, problem, _replacement(row.key))
+        async for row in read_all(store, KeyRange.prefix(ROOT.encode()))
+        if (problem := _problem_of(row))
+    ]
+
+
+def _problem_of(row: KeyValue) -> str:
+    if row.key in SERVER_SECRETS or row.key.startswith(_NOT_OBJECTS):
+        return ""
+    for start, decoder in _DECODERS.items():
+        if row.key.startswith(start) if start.endswith(b"/") else row.key == start:
+            try:
+                decoder.decode(row.value)
+            except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+                return str(error)
+            break
+    return ""
+
+
+def _replacement(key: bytes) -> bytes | None:
+    """Return the value that grants the least. For most rows that is their absence."""
+    now = _CLOCK.now()
+    if key == KEY:
+        state = AccessState(is_on=True, since=rfc3339(now), by="decube store repair")
+        return msgspec.json.encode(state)
+    return b"%d" % now.timestamp() if key.startswith(REVOCATIONS) else None
+
+
+def save_rows(damaged: Sequence[DamagedRow], directory: Path) -> Path:
+    """Write the damaged rows to a new file, and return it. Raises `Unavailable`."""
+    file = directory.absolute() / f"damaged-rows-{_CLOCK.now():%Y%m%dT%H%M%S%fZ}.json"
+    rows = [
+        {**item.view(), "value_base64": base64.b64encode(item.row.value).decode()}
+        for item in damaged
+    ]
+    try:
+        replace_file(file, msgspec.json.format(msgspec.json.encode(rows)))
+        sync_directory(file.parent)
+    except OSError as error:
+        raise Unavailable(
+            f"cannot save the damaged rows in {file}: {system_reason(error)}",
+            hint="nothing was changed; the directory must be writable",
+        ) from error
+    return file
+
+
+async def repair_rows(damaged: Sequence[DamagedRow], write: Write) -> None:
+    """Delete or replace rows. Raises `Conflict` for one that has changed since it was read."""
+    for row, _, value in damaged:
+        keys = KeyRange(row.key)
+        same = Compare(keys, CompareTarget.MOD_REVISION, CompareOperator.EQUAL, row.mod_revision)
+        change = Delete(keys) if value is None else Put(row.key, value)
+        if not (await write(Txn(compares=(same,), success=(change,)))).succeeded:
+            raise Conflict(f"{escaped(row.key)} has just changed: run this command again")
