@@ -141,6 +141,8 @@ class Builder:
         if len(self._open) + anchor.height > DEPTH_MAX:
             raise TooDeep
         self._count += anchor.values
+        if self._is_request and self._count > VALUES_MAX:
+            raise TooLarge(f"excessive aliasing: it expands to more than {VALUES_MAX} values")
         self._size += anchor.size
         self._add(anchor.value, anchor.height, event.start_mark)
 

@@ -207,6 +207,17 @@ async def test_a_bomb_is_rejected_with_little_memory(api: OwnApi, name: str) -> 
     assert await peak_bytes(partial(write.send, api, 2, encoded(body))) < 64 << 20
 
 
+async def test_too_many_node_ports_are_rejected_before_they_are_chosen(api: OwnApi) -> None:
+    """Choosing 2,500 of them blocked the loop for 2 s."""
+    ports = [{"name": f"p{number}", "port": number} for number in range(1, 1000)]
+    service = {"metadata": {"name": "a"}, "spec": {"type": "NodePort", "ports": ports}}
+
+    async def create() -> None:
+        assert "at most 118" in (await send(api, "POST", f"{CORE}/services", service)).text
+
+    assert await calls_on_loop(create) < 200_000
+
+
 async def test_base64_with_line_breaks_is_stored_without(api: OwnApi) -> None:
     """What the program base64 writes was rejected."""
     secret = {"metadata": {"name": "a"}, "data": {"a": "aGVs\r\nbG8K\n"}}

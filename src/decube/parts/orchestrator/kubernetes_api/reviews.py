@@ -10,11 +10,13 @@ from decube.access.guard import Presented
 from decube.access.permissions import Attributes, Permission
 from decube.access.users import AUTHENTICATED, User
 from decube.kit.errors import DecubeError, Denied, Unauthenticated
+from decube.kit.offload import offload
 from decube.parts.orchestrator.identity.account_tokens import Identified
 from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.resources.accepting import accept
 from decube.parts.orchestrator.resources.causes import Causes
 from decube.parts.orchestrator.resources.errors import bad_request, invalid
+from decube.parts.orchestrator.resources.weights import weight_of
 
 if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.resources.options import WriteOptions
 
 _GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
+_GROUPS_MAX: Final = 10_000
 
 
 def is_review(target: Target) -> bool:
@@ -43,7 +46,9 @@ class Reviews:
         self, target: Target, user: User, sent: Object, options: WriteOptions
     ) -> Object:
         """Return the question with its answer as its status. Raises `Refused`."""
-        item = accept(target.kind, sent, options)
+        item = await offload(await weight_of(target.kind, sent), accept, target.kind, sent, options)
+        if len(item.get("spec", {}).get("groups", ())) > _GROUPS_MAX:
+            raise bad_request(f"a review can have at most {_GROUPS_MAX} groups")
         match target.kind.kind:
             case "SelfSubjectReview":
                 status: Any = {"userInfo": _user_info(user)}

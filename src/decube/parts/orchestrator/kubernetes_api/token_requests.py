@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.identity.account_tokens import BINDABLE, user_name
 from decube.parts.orchestrator.identity.node_certificates import node_of
@@ -19,6 +20,7 @@ from decube.parts.orchestrator.resources.errors import (
     not_found,
 )
 from decube.parts.orchestrator.resources.kinds import ResourceKind
+from decube.parts.orchestrator.resources.weights import weight_of
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -56,7 +58,7 @@ class TokenRequests:
 
     async def answer(self, target: Target, sent: Object, options: WriteOptions) -> Object:
         """Return the request with a token in its status. Raises `Refused`."""
-        request = accept(REQUESTS, sent, options)
+        request = await offload(await weight_of(REQUESTS, sent), accept, REQUESTS, sent, options)
         account = await self._known.get(target.kind, *target.place)
         if account is None:
             raise not_found(target.kind, target.name)

@@ -57,8 +57,7 @@ async def reserve(
     search = _Search(item, own, await _taken(store) if is_sure else set())
     search.fill(is_new=before is None)
     new, old = sorted(search.new), sorted(own - _claims(search.item))
-    if len(new) + len(old) > _NEW_MAX:
-        raise Refused("BadRequest", f"a Service can have at most {_NEW_MAX} new or old node ports")
+    _limit(len(new) + len(old))
     place = "{namespace}/{name}".format_map(item["metadata"]).encode()
     addresses = _addresses(new)
     keys = (*map(_key, new), *map(address_key, addresses))
@@ -68,6 +67,11 @@ async def reserve(
         *_releases(old),
     )
     return search.item, Besides(tuple(is_at(key, 0) for key in keys), writes)
+
+
+def _limit(reservations: int) -> None:
+    if reservations > _NEW_MAX:
+        raise Refused("BadRequest", f"a Service can have at most {_NEW_MAX} new or old node ports")
 
 
 def released(kind: ResourceKind, item: Object) -> Besides:
@@ -196,6 +200,7 @@ class _Search:
         shared = {port["port"]: port["nodePort"] for port in ports if port.get("nodePort")}
         for port in ports:
             if not port.get("nodePort"):
+                _limit(len(self.new))  # each search skips all earlier results
                 found = shared.get(port["port"]) if is_new else None
                 text = "failed to allocate a nodePort: range is full"
                 port["nodePort"] = found or int(self._any(PORTS, text))
