@@ -74,6 +74,12 @@ class SnapshotKeys:
             raise keys_missing(missing, wording)
         return keys
 
+    def earlier_secret(self, ids: rows.KeyringIds | None) -> str:
+        """Return the id of a snapshot's secret if it is not this server's current one, else ""."""
+        current = self._keyring.sources.read().secrets[:1]
+        needed = ids.secret_id if ids else ""
+        return "" if not needed or needed in map(rows.secret_id, current) else needed
+
     def around(self, restore: Restore) -> Restore:
         """Return a restore that keeps the keys of this server."""
 

@@ -13,6 +13,7 @@ that share key files also share their cluster secret.
 from __future__ import annotations
 
 import hashlib
+import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -38,7 +39,7 @@ JOBS_FILE: Final = "jobs.key"
 _FILE_BYTES_MAX: Final = 64 << 10
 _HEADER: Final = (
     "# The cluster secret. Keep a copy: restores and other servers of this store need it.\n"
-    "# The first line is the current secret; the others are still accepted.\n"
+    "# The first line is the current secret; the others are still accepted."
 )
 _IDS: Final = RandomIds()
 
@@ -83,8 +84,9 @@ class Sources:
 
     def read(self) -> Supplied:
         """Read all files. Raises `Invalid` for an unusable file with the cluster secret."""
+        others: tuple[str, ...] = ()
         if self.is_configured:
-            secrets, others = configured_secrets(self._cluster), ()
+            secrets = configured_secrets(self._cluster)
         else:
             secrets = read_lines(self.secret_file) if _exists(self.secret_file) else ()
             others = (self._cluster.previous_secret,) if self._cluster.previous_secret else ()
@@ -150,8 +152,8 @@ def derived_secret(key: str) -> str:
 
 def write_secrets(file: Path, secrets: Sequence[str]) -> None:
     """Replace a file with cluster secrets, durably. Raises `OSError`."""
-    lines = "".join(f"{secret}\n" for secret in dict.fromkeys(secrets))
-    replace_file(file, f"{_HEADER}{lines}".encode())
+    lines = (re.sub("^#", r"\\#", secret) for secret in dict.fromkeys(secrets))
+    replace_file(file, "\n".join((_HEADER, *lines, "")).encode())
     sync_directory(file.parent)
 
 
@@ -162,11 +164,14 @@ def read_lines(file: Path) -> tuple[str, ...]:
 
 def lines_of(content: bytes, file: Path) -> tuple[str, ...]:
     """Return the lines that are neither empty nor comments. Raises `Invalid` without any."""
-    lines = (line.strip() for line in _text(content, file).splitlines())
+    text = _text(content, file)
+    if len(words := text.split()) == 1:
+        return (words[0],)  # a generated password can start with #
+    lines = (line.strip() for line in text.splitlines())
     secrets = tuple(line for line in lines if line and not line.startswith("#"))
     if not secrets:
         raise Invalid(f"{file} has no secret: write it on the first line")
-    return secrets
+    return tuple(re.sub(r"^\\#", "#", secret) for secret in secrets)
 
 
 def read_jobs_keys(file: Path) -> tuple[str, ...]:

@@ -153,10 +153,11 @@ def test_restores_in_place_keep_the_keys(lost: Orchestrator, tmp_path: Path) -> 
         run(server, "snapshots", "restore", "backup", "--yes")
         wait_until(lambda: password(server) == "horse", "the Secret of the other cluster is there")
 
+        before = secret_id(server)
         run(server, "cluster-secret", "rotate")
         server.wait_until_written(server.log, f'"encrypted_by": "{secret_id(server)}"')
         file.write_text(run(server, "cluster-secret", "show"))
-        run(server, "snapshots", "verify", "own")
+        assert before in run(server, "snapshots", "verify", "own")
         run(server, "snapshots", "restore", "own", "--yes")
         server.kill()
         server.ensure_started()

@@ -14,7 +14,7 @@ from tests.support.stores import embedded
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, SecretMissing, key_id
 from decube.keyring.service import KEPT_FILE, Keyring, KeyringOptions
-from decube.keyring.sources import IDENTITY_FILE, JOBS_FILE, SECRET_FILE
+from decube.keyring.sources import IDENTITY_FILE, JOBS_FILE, SECRET_FILE, write_secrets
 from decube.keyring.values import values_in_store
 from decube.kit.encryption import Encryption
 from decube.kit.errors import Invalid
@@ -176,6 +176,17 @@ async def test_an_unusable_secret_file_is_named(
     write(tmp_path / "own", content)
     with pytest.raises(Invalid, match=r"cluster\.secret_file: .*own"):
         await started(store, tmp_path, secret_file=str(tmp_path / "own"))
+
+
+async def test_a_secret_that_starts_like_a_comment_can_be_saved(
+    store: Store, tmp_path: Path
+) -> None:
+    generated = "#7Hq!x"
+    keys = (await started(store, tmp_path, secret=generated)).stored
+    write(tmp_path / SECRET_FILE, f"{generated}\n")
+    assert (await started(store, tmp_path)).stored == keys
+    write_secrets(tmp_path / SECRET_FILE, [NEW, generated])
+    assert (await started(store, tmp_path)).stored == keys
 
 
 async def test_a_rotation_in_three_rounds_never_locks_a_server_out(

@@ -140,6 +140,8 @@ def verify(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -
             hint="add it as a further line to the server's secret file, or give it to `decube "
             "snapshots restore --from` with --secret-file",
         )
+    if other := result.get("other_secret_id"):
+        report(f"on a new machine it needs the cluster secret {other}, not the current one")
 
 
 @app.command

@@ -71,7 +71,8 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
     `image_checked` is false if an encrypted snapshot was checked without its key, or if a chunk is
     damaged: then only the stored chunks were checked. `errors` has one line for each damage.
     `secret_error` says which secret or key this server lacks to restore an intact snapshot, or is
-    empty.
+    empty. `other_secret_id` names the secret that a restore on a new machine needs, if that is not
+    the server's current one.
     """
 
     id: str
@@ -81,6 +82,7 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
     image_checked: bool
     errors: list[str]
     secret_error: str = ""
+    other_secret_id: str = ""
 
 
 def check_draft(name: str, metadata: dict[str, str]) -> None:

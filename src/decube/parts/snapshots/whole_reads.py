@@ -81,14 +81,16 @@ class WholeReads:
                     activity.fail(verified.wrong)
                 else:
                     self._activities.read_whole(manifest.id)
-            if verified.wrong is None and self._keys is not None:
-                try:
-                    await self._keys.check(manifest.id, manifest.keyring, reader.content)
-                except SecretMissing as error:
-                    return msgspec.structs.replace(verified.result, secret_error=error.message)
-                except Denied:
-                    pass  # without the snapshot's own key, as `image_checked` says
-            return verified.result
+            if verified.wrong is not None or self._keys is None:
+                return verified.result
+            try:
+                await self._keys.check(manifest.id, manifest.keyring, reader.content)
+            except SecretMissing as error:
+                return msgspec.structs.replace(verified.result, secret_error=error.message)
+            except Denied:
+                pass  # without the snapshot's own key, as `image_checked` says
+            other = self._keys.earlier_secret(manifest.keyring)
+            return msgspec.structs.replace(verified.result, other_secret_id=other)
 
     def _restorer(self) -> Restore:
         if self._restore is None:
