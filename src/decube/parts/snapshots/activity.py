@@ -10,6 +10,8 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
+from msgspec import UNSET
+
 from decube.kit.durations import Duration
 from decube.kit.errors import Closed, Conflict, Damaged, DecubeError, Internal
 from decube.model.timestamps import rfc3339_micro
@@ -220,7 +222,7 @@ def view_of(manifest: Manifest) -> SnapshotView:
         format_version=manifest.format_version,
         tool_version=manifest.tool_version,
         cluster_id=manifest.cluster_id,
-        secret_id=manifest.keyring.secret_id if manifest.keyring else "",
+        secret_id=(manifest.keyring.secret_id if manifest.keyring else "") or UNSET,
         progress=_ALL,
     )
 

@@ -20,7 +20,7 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
 
     `size_bytes` and `checksum` (SHA-256 in hex) belong to the plain dump; `stored_bytes` is the
     size in the location. `progress` is in percent, and an estimate during the creation.
-    `secret_id` names the cluster secret that a restore on a new machine needs, if it needs one.
+    `secret_id` names the cluster secret that a restore on a new machine needs; absent if none.
     """
 
     id: str
@@ -39,7 +39,7 @@ class SnapshotView(msgspec.Struct, frozen=True, kw_only=True):
     format_version: int = 0
     tool_version: str = ""
     cluster_id: str = ""
-    secret_id: str = ""
+    secret_id: str | msgspec.UnsetType = msgspec.UNSET
     progress: float = 0.0
     error: str = ""
 
@@ -70,9 +70,9 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
 
     `image_checked` is false if an encrypted snapshot was checked without its key, or if a chunk is
     damaged: then only the stored chunks were checked. `errors` has one line for each damage.
-    `secret_error` says which secret or key this server lacks to restore an intact snapshot, or is
-    empty. `other_secret_id` names the secret that a restore on a new machine needs, if that is not
-    the server's current one.
+    `secret_error` says which secret or key this server lacks to restore an intact snapshot.
+    `other_secret_id` names the secret that a restore on a new machine needs, if that is not
+    the server's current one. Both are absent otherwise.
     """
 
     id: str
@@ -81,8 +81,8 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
     bytes_checked: int
     image_checked: bool
     errors: list[str]
-    secret_error: str = ""
-    other_secret_id: str = ""
+    secret_error: str | msgspec.UnsetType = msgspec.UNSET
+    other_secret_id: str | msgspec.UnsetType = msgspec.UNSET
 
 
 def check_draft(name: str, metadata: dict[str, str]) -> None:

@@ -89,7 +89,7 @@ class WholeReads:
                 return msgspec.structs.replace(verified.result, secret_error=error.message)
             except Denied:
                 pass  # without the snapshot's own key, as `image_checked` says
-            other = self._keys.earlier_secret(manifest.keyring)
+            other = self._keys.earlier_secret(manifest.keyring) or msgspec.UNSET
             return msgspec.structs.replace(verified.result, other_secret_id=other)
 
     def _restorer(self) -> Restore:
