@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.api_servers import ApiServers
 from decube.parts.orchestrator.autoscaling.running import Autoscaling
@@ -175,8 +174,8 @@ class OrchestratorPart(Part):
         return Resources(sealed, self._clock, RandomIds(), self._leases, known=self._known)
 
     async def _lead(self, resources: Resources, store: Store) -> None:
-        # First, so that the API is ready only with all of them. "bootstrap" tries again.
-        with suppress(DecubeError):
+        # First, so that the API is ready only with all of them. "bootstrap" reports a failure.
+        with suppress(Exception):
             await create_first_objects(resources, store)
         # Objects of unknown kinds would have no owners.
         await self._feeds.definitions.cache.wait_until_loaded()

@@ -81,7 +81,7 @@ class NodeHealth:
                 yield steps
                 steps = []
             _, name = NODES.identity(entry.row.key)
-            if world.is_unreadable(NODES, "", name):
+            if world.is_unreadable(NODES, "", name) or world.is_unreadable(LEASES, NAMESPACE, name):
                 continue  # its agent cannot report, which is not a reason to evict pods
             lease = world.revision_of(LEASES, NAMESPACE, name)
             known = self._seen.get(name)

@@ -54,6 +54,10 @@ class Known:
         """Return all kinds that are served."""
         return list(self._feeds.catalogue)
 
+    def is_unreadable(self, kind: ResourceKind, namespace: str, name: str) -> bool:
+        """Return whether the cache has only an earlier version of an object, or none."""
+        return kind.key(namespace, name) in self._feeds.of(kind).cache.unreadable
+
     def versions(self, kind: ResourceKind) -> list[ResourceKind]:
         """Return a kind in its other versions."""
         return [one for one in self._feeds.catalogue if one.title == kind.title and one is not kind]

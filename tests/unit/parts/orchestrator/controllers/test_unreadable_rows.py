@@ -131,3 +131,15 @@ async def test_an_unreadable_budget_allows_no_eviction() -> None:
         await damage(plane, "PodDisruptionBudget", "web")
         with pytest.raises(Refused, match="default/web is unreadable"):
             await evict(plane.store, plane.resources, plane.clock, pod, DeleteOptions())
+
+
+async def test_an_unreadable_quota_does_not_block_its_namespace() -> None:
+    async with new_control_plane() as plane:
+        await plane.create(sample("ResourceQuota", "pods"))
+        await plane.until(
+            lambda: any("used" in quota["status"] for quota in plane.all("ResourceQuota")),
+            "the quota is counted",
+        )
+        await damage(plane, "ResourceQuota", "pods")
+        await plane.create(sample("Pod", "web"))
+        assert plane.health.problem() == "unreadable objects: resourcequotas default/pods"

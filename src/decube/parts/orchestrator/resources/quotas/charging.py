@@ -81,7 +81,12 @@ class Charging:
             return
         lock = self._locks.setdefault(namespace, asyncio.Lock())
         async with lock:
-            quotas = await known.all(QUOTAS, namespace)
+            # The last readable version of a quota cannot be charged: its revision is outdated.
+            quotas = [
+                quota
+                for quota in await known.all(QUOTAS, namespace)
+                if not known.is_unreadable(QUOTAS, *_place(quota))
+            ]
             weight = await weight_of(kind, item) if kind in (PODS, SERVICES) else 0
             yield await offload(weight, self._charges, kind, item, before, quotas)
 
