@@ -24,6 +24,7 @@ _COMMANDS: Final = {
     "executor": "executor.commands",
     "agent": "agent.commands",
     "nodes": "agent.nodes",
+    "volumes": "orchestrator.volumes",
     "kubeconfig": "orchestrator.kubeconfig",
     "simulate": "orchestrator.simulate",
     "run": "orchestrator.run",

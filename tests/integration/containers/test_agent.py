@@ -359,4 +359,4 @@ def test_a_stateful_set_keeps_its_data(cluster: Cluster, agent: Agent) -> None:
     cluster.kubectl("delete", "statefulset", "db")
     cluster.kubectl("delete", "pvc", "--all")
     wait_until(lambda: not cluster.kubectl("get", "pv", "-o", "name"), "the volume is gone")
-    assert place.exists()
+    assert not place.exists()

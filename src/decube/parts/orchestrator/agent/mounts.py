@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import re
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +13,7 @@ _BIND, _RECURSIVE, _SHARED = 0x1000, 0x4000, 0x100000
 _DETACH: Final = 2
 """Files that somebody still has open go later."""
 _PLACE, _OPTIONS = 4, 6
+_ESCAPE: Final = re.compile(rb"\\([0-7]{3})")
 
 
 def mount_memory(place: Path, bytes_max: int) -> None:
@@ -36,15 +38,27 @@ def share_mounts(place: Path) -> None:
         _mount(name, place, flags=_SHARED | _RECURSIVE)
 
 
+def mounts_in(directory: Path) -> list[Path]:
+    """Return the mount points at and below a directory, the innermost first."""
+    root = directory.resolve()
+    return sorted((path for path in _mounts() if path.is_relative_to(root)), reverse=True)
+
+
 def _is_shared(place: Path) -> bool:
     """Return whether the innermost mount of a directory is shared."""
+    mounts = _mounts()
+    return next(mounts[path] for path in (place, *place.parents) if path in mounts)
+
+
+def _mounts() -> dict[Path, bool]:
+    """Return all mount points, and whether each is shared."""
     found: dict[Path, bool] = {}
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
-        fields = line.split(" ")
-        path = fields[_PLACE].encode().decode("unicode_escape")
-        options = fields[_OPTIONS : fields.index("-")]
-        found[Path(path)] = any(one.startswith("shared:") for one in options)
-    return next(found[one] for one in (place, *place.parents) if one in found)
+    for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
+        fields = line.split(b" ")
+        path = _ESCAPE.sub(lambda match: bytes([int(match[1], 8)]), fields[_PLACE])
+        options = fields[_OPTIONS : fields.index(b"-")]
+        found[Path(os.fsdecode(path))] = any(option.startswith(b"shared:") for option in options)
+    return found
 
 
 def _mount(

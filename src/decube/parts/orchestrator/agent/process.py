@@ -42,6 +42,7 @@ from decube.parts.orchestrator.agent.servers import Servers
 from decube.parts.orchestrator.agent.storage_limits import evict_beyond_limits
 from decube.parts.orchestrator.agent.streams.tasks import Tasks
 from decube.parts.orchestrator.agent.usage import report_usage
+from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
 from decube.parts.orchestrator.node_problems import NodeProblems
 from decube.parts.orchestrator.resources.number_ranges import DNS_ADDRESS
 from decube.parts.orchestrator.services import ServiceObjects
@@ -93,6 +94,7 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         policies = Policies(api, access, runtime, options.name, clock, problems=problems)
     references = References(api, objects.services, machine.allocatable(), clock)
     csi = Csi(api, references, options, clock)
+    local = LocalVolumes(api, options.name, options.data, problems)
     node = Node(
         api,
         runtime,
@@ -105,6 +107,7 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         facts=facts,
         directory=options.data,
         csi=csi.volumes,
+        local=local,
     )
     own = {"fieldSelector": f"metadata.name={options.name}"}
     nodes = SharedFollower(Follower(api, Resource("v1", "nodes"), own))
@@ -129,6 +132,7 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         "pressure": partial(evict_when_short, node, options.data, pods.all, cleaning.make_room),
         "storage-limits": partial(evict_beyond_limits, node, pods.all),
         "volumes": node.volumes.run,
+        "local-volumes": partial(local.run, nodes),
         "csi": csi.run,
         "usage": partial(report_usage, api, runtime, options.name, clock),
         "cleaning": cleaning.run,

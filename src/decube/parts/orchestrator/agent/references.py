@@ -130,14 +130,6 @@ class References:
         version = {"resourceVersion": metadata["resourceVersion"]}
         await self._api.merge(path, {"metadata": version, "status": change})
 
-    async def has_volume(self, name: str) -> bool:
-        """Return whether a persistent volume exists."""
-        try:
-            await self._api.call("GET", _VOLUMES.path(name=name))
-        except NotFound:
-            return False
-        return True
-
     async def handler_of(self, pod: Object) -> str:
         """Return the handler of a pod's RuntimeClass, "" without one. Raises `DecubeError`."""
         if not (name := pod["spec"].get("runtimeClassName")):

@@ -1,6 +1,7 @@
 """Keeps deleted claims while pods use them, and deleted volumes while they are bound.
 
-Each has a finalizer from its creation, which is removed when nothing needs the object.
+Each has a finalizer from its creation, which is removed when nothing needs the object. The
+deletion of a claim is recorded in its local volume, because only that permits deleting the files.
 """
 
 from __future__ import annotations
@@ -10,7 +11,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
-from decube.parts.orchestrator.controllers.plans import Plan, PlanNote, change_of, without_finalizer
+from decube.parts.orchestrator.controllers.plans import (
+    Change,
+    Plan,
+    PlanNote,
+    change_of,
+    without_finalizer,
+)
 from decube.parts.orchestrator.controllers.world import name_of, uid_of
 from decube.parts.orchestrator.resources.admission.storage import (
     CLAIM_FINALIZER,
@@ -18,6 +25,8 @@ from decube.parts.orchestrator.resources.admission.storage import (
     VOLUME_FINALIZER,
     VOLUMES,
 )
+from decube.parts.orchestrator.resources.local_volumes import DELETED_CLAIM, is_local
+from decube.parts.orchestrator.resources.provisioning import belongs_to
 from decube.parts.orchestrator.resources.quotas.usage import PODS
 from decube.store.types import Revision
 
@@ -25,6 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
+    from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
     from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
@@ -83,13 +93,16 @@ class ClaimProtection:
 
     def plan(self, item: Object, world: World) -> Plan:
         """Return the release of a deleted claim that no pod on a node uses."""
-        if not _waits(item, CLAIM_FINALIZER) or _is_used(item, world):
+        if not _waits(item, CLAIM_FINALIZER):
             return Plan()
+        steps = _record_deletion(item)
+        if _is_used(item, world):
+            return Plan(steps)
         for namespace, pod in world.unreadable(PODS):
             if namespace == item["metadata"]["namespace"]:
                 text = f"the claim stays, because the unreadable pod {pod} may use it"
                 note = PlanNote("UnreadablePod", text, is_warning=True)
-                return Plan(again_s=_UNREADABLE_S, notes=[note])
+                return Plan(steps, _UNREADABLE_S, [note])
 
         async def is_free(resources: Resources) -> bool:
             newest = Revision(await resources.revision())
@@ -97,7 +110,7 @@ class ClaimProtection:
             return not _is_used(item, world)
 
         change = without_finalizer(CLAIM_FINALIZER, uid_of(item))
-        return Plan([change_of(item, change, guard=is_free)])
+        return Plan([*steps, change_of(item, change, guard=is_free)])
 
 
 class VolumeProtection(OwnChanges):
@@ -110,6 +123,19 @@ class VolumeProtection(OwnChanges):
         if not _waits(item, VOLUME_FINALIZER) or item.get("status", {}).get("phase") == _BOUND:
             return Plan()
         return Plan([change_of(item, without_finalizer(VOLUME_FINALIZER, uid_of(item)))])
+
+
+def _record_deletion(claim: Object) -> list[Step]:
+    """Return the step that records in a local volume that a user has deleted its claim."""
+
+    def record(volume: Object) -> Object:
+        if not (is_local(volume) and belongs_to(volume, claim)):
+            return volume
+        annotations = {**volume["metadata"]["annotations"], DELETED_CLAIM: uid_of(claim)}
+        return {**volume, "metadata": {**volume["metadata"], "annotations": annotations}}
+
+    name = claim.get("spec", {}).get("volumeName")
+    return [Change(VOLUMES, "", name, record)] if name else []
 
 
 def _waits(item: Object, finalizer: str) -> bool:

@@ -13,6 +13,7 @@ import msgspec
 from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.resources.admission.storage import CLAIMS, VOLUMES
 from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.resources.local_volumes import NODE_LABEL
 from decube.parts.orchestrator.resources.pod_needs import needs_of
 from decube.parts.orchestrator.resources.provisioning import belongs_to
 
@@ -88,6 +89,8 @@ class NodeAccess:
             return self._is_about_own_pods(node, target, query)
         if target.kind is _ATTACHMENTS:
             return target.verb == "get" and self._is_attached_here(node, target)
+        if target.kind is VOLUMES:
+            return _is_about_volumes(node, target, query)
         return _is_general(target) or _is_own(node, target) or self._is_needed(node, target, query)
 
     def registration_of(self, user: User) -> int:
@@ -171,9 +174,14 @@ def _is_general(target: Target) -> bool:
         return title in _CREATED and not target.subresource
     if title in ("events", "events.events.k8s.io"):
         return target.verb in ("update", "patch")
-    if title == "persistentvolumes":
-        return target.verb == "get" and not target.subresource
     return title in _READABLE and target.verb in _READS and not target.subresource
+
+
+def _is_about_volumes(node: str, target: Target, query: Mapping[str, str]) -> bool:
+    """Return whether an agent reads a volume, watches its local ones, or reports about one."""
+    if target.verb in ("list", "watch"):
+        return query.get("labelSelector") == f"{NODE_LABEL}={node}"
+    return target.verb in ("get", "patch") and not target.subresource
 
 
 def _is_own(node: str, target: Target) -> bool:

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.static_pods import StaticPods
     from decube.parts.orchestrator.agent.runtime.statuses import Reason
     from decube.parts.orchestrator.agent.runtime.wanted import Facts
+    from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
     from decube.parts.orchestrator.resources.kinds import Object
 
 
@@ -67,6 +68,7 @@ class Node:
         facts: Facts,
         directory: Path,
         csi: CsiVolumes,
+        local: LocalVolumes,
     ) -> None:
         self.name = name
         self.address = address
@@ -78,7 +80,7 @@ class Node:
         self.static = static
         self._policies = policies
         self.images = ImageKeeper(runtime, self.references, self.events, clock)
-        self.volumes = Volumes(directory, self.references, csi, self.events, clock)
+        self.volumes = Volumes(directory, self.references, csi, self.events, clock, local=local)
         self.probes = Probes(runtime, self.events, self._wake)
         self.hooks = Hooks(runtime, self.events)
         self.waits: dict[str, dict[str, Reason]] = {}

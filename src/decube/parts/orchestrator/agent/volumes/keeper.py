@@ -14,7 +14,7 @@ import structlog
 from decube.containers.types import Mount
 from decube.kit.errors import DecubeError, Internal, system_reason
 from decube.parts.orchestrator.agent.csi.ownership import give_to_group
-from decube.parts.orchestrator.agent.mounts import mount_memory, unmount
+from decube.parts.orchestrator.agent.mounts import mount_memory, mounts_in, unmount
 from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.volumes.contents import contents_of
 from decube.parts.orchestrator.agent.volumes.files import write_files
@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     make_places,
     part_of,
 )
-from decube.parts.orchestrator.resources.provisioning import LOCAL, MADE_BY
+from decube.parts.orchestrator.resources.local_volumes import is_local
 from decube.parts.orchestrator.schema.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.csi.volumes import CsiVolumes
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.references import References
+    from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
     from decube.parts.orchestrator.resources.kinds import Object
 
 _SPREADS: Final = {"HostToContainer": "in", "Bidirectional": "both"}
@@ -50,27 +51,28 @@ _log = structlog.get_logger("decube.agent")
 class Volumes:
     """The volumes of a node. Those that pods share with others stay."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the kinds of volumes
         self,
         directory: Path,
         references: References,
         csi: CsiVolumes,
         events: Events,
         clock: Clock,
+        *,
+        local: LocalVolumes,
     ) -> None:
         self._directory = directory / "pods"
-        self._storage = directory / "storage"
+        self._local = local
         self._references = references
         self.csi = csi
         self._events = events
         self._clock = clock
         self._pods: dict[str, Object] = {}
-        self._claims: dict[str, dict[str, Path]] = {}
-        """Where the claims of each pod are, so that its containers restart without the server."""
+        self._claims: dict[str, dict[str, Object]] = {}
+        """The volumes of each pod's claims, so that its containers restart without the server."""
         self._writing: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        for place in (self._directory, self._storage):
-            place.mkdir(parents=True, exist_ok=True)
-            place.chmod(0o700)  # Other users of the machine must not read Secrets.
+        self._directory.mkdir(parents=True, exist_ok=True)
+        self._directory.chmod(0o700)  # Other users of the machine must not read Secrets.
 
     async def run(self) -> None:
         """Keep the volumes of running pods up to date until cancelled."""
@@ -84,7 +86,6 @@ class Volumes:
             await self._clock.sleep(_REFRESH_S)
             for pod in list(self._pods.values()):
                 await self._update(pod)
-            await self._remove_unwanted()
 
     async def _keep_mounted(self) -> None:
         """Let drivers renew and enlarge their volumes. One that hangs delays no ConfigMap."""
@@ -121,15 +122,6 @@ class Volumes:
     def _lock(self, uid: str) -> asyncio.Lock:
         return self._writing.setdefault(uid, asyncio.Lock())
 
-    async def _remove_unwanted(self) -> None:
-        """Remove the directories of persistent volumes that were deleted."""
-        for place in await asyncio.to_thread(_entries, self._storage):
-            try:
-                if not await self._references.has_volume(place.name):
-                    await asyncio.to_thread(shutil.rmtree, place, ignore_errors=True)
-            except DecubeError:
-                return
-
     async def prepare(self, pod: Object) -> None:
         """Create the volumes of a pod. Can be repeated. Raises `DecubeError`."""
         uid, group = pod["metadata"]["uid"], _group_of(pod)
@@ -162,9 +154,11 @@ class Volumes:
 
     async def _make_local(self, pod: Object, volume: Object, persistent: Object) -> None:
         """Prepare a persistent volume that is a directory of this machine."""
+        if is_local(persistent):
+            await self._local.prepare(persistent["metadata"]["name"], pod["metadata"]["uid"])
         path = self._directory_of(persistent)
         security = pod["spec"].get("securityContext", {})
-        is_owned = "local" in persistent["spec"] or _is_made_here(persistent)
+        is_owned = "local" in persistent["spec"] or is_local(persistent)
         if "fsGroup" in security and is_owned and not is_read_only(volume):
             is_checked = security.get("fsGroupChangePolicy") == "OnRootMismatch"
             await asyncio.to_thread(give_to_group, path, security["fsGroup"], is_checked=is_checked)
@@ -271,34 +265,37 @@ class Volumes:
         if "csi" in volume:
             return self.csi.find(pod["metadata"]["uid"], volume["name"])
         if claim := claim_of(pod, volume):
-            known = self._claims.setdefault(pod["metadata"]["uid"], {})
-            if claim not in known:
-                known[claim] = await self._claimed(pod, claim)
-            return known[claim]
+            return await self._claimed(pod, claim)
         kind = next((name for name in volume if name != "name"), "none")
         raise NotConfigured(f"volume {volume['name']}: this node does not support {kind}")
 
     async def _claimed(self, pod: Object, claim: str) -> Path:
         """Return the directory of a persistent volume."""
-        _, volume = await self._references.claimed(pod["metadata"]["namespace"], claim)
+        known = self._claims.setdefault(pod["metadata"]["uid"], {})
+        if claim not in known:
+            _, known[claim] = await self._references.claimed(pod["metadata"]["namespace"], claim)
+        volume = known[claim]
         if "csi" in volume["spec"]:
             return self.csi.find(pod["metadata"]["uid"], volume["metadata"]["name"])
+        if is_local(volume) and not self._local.exists(volume["metadata"]["name"]):
+            # It has vanished under a running pod, and can have been recreated since.
+            await self._local.prepare(volume["metadata"]["name"], pod["metadata"]["uid"])
         return self._directory_of(volume)
 
     def _directory_of(self, volume: Object) -> Path:
         """Return the directory of a persistent volume without a driver. Raises `NotConfigured`."""
         name, spec = volume["metadata"]["name"], volume["spec"]
-        if _is_made_here(volume):
-            path = self._storage / str(name)
-            if not path.exists():
-                path.mkdir()
-                path.chmod(0o777)  # Containers run as any user.
-            return path
+        if is_local(volume):
+            return self._local.directory(name)
         if not (found := spec.get("local") or spec.get("hostPath")):
             text = f"volume {name}: this node supports only the kinds csi, local and hostPath"
             raise NotConfigured(text)
-        prepare_path(found)
-        return Path(str(found["path"]))
+        path = Path(str(found["path"]))
+        if "local" not in spec:
+            prepare_path(found)
+        elif not path.exists():  # The runtime would create an empty directory.
+            raise NotConfigured(f'volume {name}: path "{path}" does not exist')
+        return path
 
     def place(self, pod: Object, name: str) -> Path:
         """Return the directory of a volume that only this pod has."""
@@ -307,10 +304,6 @@ class Volumes:
 
 def _entries(directory: Path) -> list[Path]:
     return list(directory.iterdir()) if directory.exists() else []
-
-
-def _is_made_here(volume: Object) -> bool:
-    return bool(volume["metadata"].get("annotations", {}).get(MADE_BY) == LOCAL)
 
 
 def _shows_itself(pod: Object) -> bool:
@@ -328,8 +321,11 @@ def _group_of(pod: Object) -> int:
 
 
 def remove_volumes(directory: Path) -> None:
-    """Remove the directory of a pod, after what is mounted below it."""
-    for place in sorted((directory / "volumes").glob("*"), reverse=True):
-        if place.is_mount():
-            unmount(place)
-    shutil.rmtree(directory, ignore_errors=True)
+    """Remove the directory of a pod. The files of what is mounted below it stay.
+
+    A privileged container can have mounted another file system inside a volume.
+    """
+    for path in mounts_in(directory):
+        unmount(path)
+    if not mounts_in(directory):
+        shutil.rmtree(directory, ignore_errors=True)

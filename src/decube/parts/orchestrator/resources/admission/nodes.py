@@ -6,6 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.resources.errors import forbidden
+from decube.parts.orchestrator.resources.local_volumes import (
+    GENERATION,
+    STATE,
+    is_local,
+    node_of_volume,
+)
 from decube.parts.orchestrator.resources.pod_needs import needs_of
 
 if TYPE_CHECKING:
@@ -47,6 +53,8 @@ def check_node(request: AdmissionRequest) -> None:
                 f'node "{node}" is not allowed to update fields other than status.quantity and '
                 "status.conditions"
             )
+    elif title == "persistentvolumes":
+        text = _fault_of_volume(node, request)
     elif title == "pods":
         text = _fault_of_pod(node, request)
     if text:
@@ -70,6 +78,22 @@ def _fault_of_node(node: str, item: Object, old: Object | None) -> str:
         if domain.endswith(_RESTRICTED) or (is_ours and not name.startswith(_ALLOWED_LABELS)):
             return f'node "{node}" is not allowed to modify the label "{name}"'
     return ""
+
+
+def _fault_of_volume(node: str, request: AdmissionRequest) -> str:
+    """Return why an agent may not write a volume. It only reports about its own directories."""
+    item, old = request.item, request.old
+    if item is None or old is None or not is_local(old) or node_of_volume(old) != node:
+        return f'node "{node}" can only update its own local volumes'
+    if _without_report(item) != _without_report(old):
+        return f'node "{node}" can only update the annotations {STATE} and {GENERATION}'
+    return ""
+
+
+def _without_report(volume: Object) -> Object:
+    metadata = {name: part for name, part in volume["metadata"].items() if name not in _VERSION}
+    annotations = metadata.get("annotations", {}) | {STATE: "", GENERATION: ""}
+    return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
 
 def _fault_of_pod(node: str, request: AdmissionRequest) -> str:

@@ -1,0 +1,195 @@
+"""Reconciles the directories of local volumes with their PersistentVolumes.
+
+`resources/local_volumes.py` describes the protocol. A directory without a volume is an orphan: it
+is reported, and stays until an administrator adopts or removes it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+from weakref import WeakValueDictionary
+
+import msgspec
+
+from decube.client.kubernetes.following import Follower
+from decube.client.kubernetes.objects import Resource
+from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
+from decube.parts.orchestrator.agent.references import NotConfigured
+from decube.parts.orchestrator.agent.volumes.local_plan import plan_volume
+from decube.parts.orchestrator.agent.volumes.storage import Storage
+from decube.parts.orchestrator.node_problems import ORPHANED_VOLUMES, VOLUMES_DEGRADED, Problem
+from decube.parts.orchestrator.resources.local_volumes import (
+    GENERATION,
+    NODE_LABEL,
+    ORPHANS,
+    STATE,
+    State,
+    VolumeRecord,
+    is_local,
+    node_of_volume,
+    orphans_of,
+    state_of,
+)
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.sharing import SharedFollower
+    from decube.parts.orchestrator.node_problems import NodeProblems
+    from decube.parts.orchestrator.resources.kinds import Object
+
+_VOLUMES: Final = Resource("v1", "persistentvolumes")
+_NODES: Final = Resource("v1", "nodes")
+_SCAN_S: Final = 10.0
+_CONFLICTS_MAX: Final = 5
+_LISTED_ORPHANS_MAX: Final = 300
+"""The annotations of a Node have 256 KiB."""
+_ORPHANED: Final = Problem(ORPHANED_VOLUMES, "OrphanedVolumeDirectory")
+_MISSING: Final = Problem(VOLUMES_DEGRADED, "VolumeDirectoryMissing")
+_FAILED: Final = Problem(VOLUMES_DEGRADED, "VolumeDirectoryFailed")
+_MISSING_REMEDY: Final = "put the files back, or start empty with `decube volumes recreate NAME`"
+_ORPHAN_REMEDY: Final = "see `decube volumes list`, then `adopt` or `remove`"
+
+
+class LocalVolumes:
+    """The local volumes of one node."""
+
+    def __init__(self, api: Kubernetes, node: str, directory: Path, problems: NodeProblems) -> None:
+        self._api = api
+        self._node = node
+        self._storage = Storage(directory)
+        self._problems = problems
+        self._watched = Follower(api, _VOLUMES, {"labelSelector": f"{NODE_LABEL}={node}"})
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._outdated: set[str] = set()
+        self._has_news = asyncio.Event()
+        self._orphans: dict[str, VolumeRecord] = {}
+        self._missing: dict[str, str] = {}
+        self._failures: dict[str, str] = {}
+
+    async def prepare(self, name: str, pod_uid: str) -> None:
+        """Record that a pod uses a volume, which gets its directory with the first one.
+
+        Raises `DecubeError` and `OSError`.
+        """
+        try:
+            await self._reconcile(name, pod_uid)
+        except DecubeError:
+            # A full store must not keep a pod from its files.
+            self._outdated.add(name)
+            if not self.exists(name):
+                raise
+
+    def exists(self, name: str) -> bool:
+        """Return whether a volume has its directory."""
+        return self._storage.path(name).is_dir()
+
+    def directory(self, name: str) -> Path:
+        """Return the directory of a volume. Raises `NotConfigured` if it is missing."""
+        path = self._storage.path(name)
+        if not self.exists(name):
+            remedy = _MISSING_REMEDY.replace("NAME", name)
+            raise NotConfigured(f"the directory {path} of the volume is missing: {remedy}")
+        return path
+
+    async def run(self, nodes: SharedFollower) -> None:
+        """Reconcile until cancelled. `nodes` has the own node. Raises `Unauthenticated`."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._watch(), name="watched-volumes")
+            await self._has_news.wait()
+            while True:
+                self._has_news.clear()
+                await self._reconcile_outdated()
+                with suppress(DecubeError):  # The next round repeats it.
+                    await self._publish_orphans(nodes.objects.get(("", self._node)))
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_SCAN_S):
+                        await self._has_news.wait()
+
+    async def _watch(self) -> None:
+        async for changes in self._watched.changes():
+            self._outdated.update(name for (_, name), _ in changes)
+            self._has_news.set()
+
+    async def _reconcile_outdated(self) -> None:
+        """Reconcile the volumes whose objects have changed, or disagree with the disk."""
+        on_disk = await asyncio.to_thread(self._storage.names)
+        volumes = self._watched.objects.items()
+        present = {name for (_, name), volume in volumes if state_of(volume) == State.PRESENT}
+        outdated = self._outdated | (on_disk ^ (present | self._orphans.keys()))
+        self._outdated, self._failures = set(), {}
+        for name in sorted(outdated):
+            try:
+                await self._reconcile(name)
+            except DecubeError:  # An absent server is not a problem of this node.
+                self._outdated.add(name)
+            except OSError as error:
+                self._outdated.add(name)
+                self._failures[name] = system_reason(error)
+        try:
+            await asyncio.to_thread(self._storage.finish_removals)
+        except OSError as error:
+            self._failures[str(error.filename)] = f"cannot be deleted: {system_reason(error)}"
+        claims = {
+            name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
+            for name, record in self._orphans.items()
+        }
+        self._problems.report_each(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_each(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_each(_FAILED, self._failures)
+
+    async def _reconcile(self, name: str, pod_uid: str = "") -> None:
+        """Read a volume from the server, because a cached one could have an old request."""
+        async with self._locks.setdefault(name, asyncio.Lock()):
+            for _ in range(_CONFLICTS_MAX):
+                with suppress(Conflict):
+                    await self._apply(name, await self._read(name), pod_uid)
+                    return
+            raise Conflict(f"the volume {name} changes too often")
+
+    async def _read(self, name: str) -> Object | None:
+        """Return the volume of a directory, None if the API has none on this node."""
+        try:
+            volume: Object = await self._api.call("GET", _VOLUMES.path(name=name))
+        except NotFound:
+            return None
+        is_here = is_local(volume) and node_of_volume(volume) in (self._node, "")
+        return volume if is_here else None
+
+    async def _apply(self, name: str, volume: Object | None, pod_uid: str) -> None:
+        storage = self._storage
+        exists, record = self.exists(name), storage.record(name)
+        self._orphans.pop(name, None)
+        self._missing.pop(name, None)
+        if volume is None:
+            if exists:
+                self._orphans[name] = record or VolumeRecord()
+            return
+        plan = plan_volume(volume, record, exists=exists, pod_uid=pod_uid)
+        if plan.state == State.DELETED:
+            await asyncio.to_thread(storage.remove, name)
+        elif plan.state == State.PRESENT and not exists:
+            await asyncio.to_thread(storage.create, name)
+        elif plan.state == State.MISSING:
+            self._missing[name] = f"{storage.path(name)} is missing"
+        annotations = {STATE: str(plan.state)}
+        if plan.record is not None:
+            annotations[GENERATION] = str(plan.record.generation)
+        metadata = volume["metadata"]
+        if not annotations.items() <= metadata["annotations"].items():
+            change = {"resourceVersion": metadata["resourceVersion"], "annotations": annotations}
+            await self._api.merge(_VOLUMES.path(name=name), {"metadata": change})
+        # Only now: a record that is ahead of the volume means a restore.
+        if plan.record is not None and plan.record != record:
+            await asyncio.to_thread(storage.save, name, plan.record)
+
+    async def _publish_orphans(self, node: Object | None) -> None:
+        """List the orphans in the Node, where `decube volumes` finds them."""
+        listed = dict(sorted(self._orphans.items())[:_LISTED_ORPHANS_MAX])
+        if node is not None and orphans_of(node) != listed:
+            text = msgspec.json.encode(listed).decode() if listed else None
+            change = {"metadata": {"annotations": {ORPHANS: text}}}
+            await self._api.merge(_NODES.path(name=self._node), change)
