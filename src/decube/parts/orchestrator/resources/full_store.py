@@ -10,6 +10,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.resources.errors import Refused
+from decube.parts.orchestrator.resources.local_volumes import (
+    DELETED_CLAIM,
+    is_deletion_requested,
+    is_local,
+    state_of,
+)
 from decube.parts.orchestrator.resources.metadata import FOREGROUND
 from decube.store.limits import QUOTA
 from decube.store.types import KeyRange, RangeRequest
@@ -44,7 +50,17 @@ def advances_deletion(request: AdmissionRequest, growth_bytes: int) -> bool:
         is_release = request.client.user is None and request.kind.title in _RELEASING
         is_deleted = bool(before.get("deletionTimestamp"))
         return subresource in ("status", "finalize") and (is_deleted or is_release)
-    return _holds(after) < _holds(before)
+    return _holds(after) < _holds(before) or _advances_local_volume(request)
+
+
+def _advances_local_volume(request: AdmissionRequest) -> bool:
+    """Return whether a controller requests the deletion of files, or an agent confirms that."""
+    old, new = request.old or {}, request.item or {}
+    if request.kind.title != "persistentvolumes" or not is_local(old):
+        return False
+    if request.client.user is None:
+        return DELETED_CLAIM in new["metadata"].get("annotations", {})
+    return is_deletion_requested(old) and state_of(new) != state_of(old)
 
 
 def _holds(metadata: dict[str, Any]) -> int:
