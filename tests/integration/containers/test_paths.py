@@ -11,6 +11,7 @@ import pytest
 from tests.support.switch import MachineNetwork, Switch
 
 from decube.parts.orchestrator.agent.network.paths import TUNNEL, Paths
+from decube.parts.orchestrator.agent.network.setup import BRIDGE, ensure_bridge, ensure_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,3 +85,25 @@ def test_pods_are_reached_directly_or_through_a_tunnel(machines: list[MachineNet
         asyncio.run(Paths(machines[1].address, _PODS[1]).lead({_PODS[2]: machines[2].address}))
         assert _PODS[0] not in ip("route show")
         assert _PODS[2] in ip("route show")
+
+
+def test_a_route_that_the_kernel_has_removed_returns(machines: list[MachineNetwork]) -> None:
+    """The agent compared with its memory, so it stayed away after an interface was down."""
+    paths, others = Paths(machines[0].address, _PODS[0]), {_PODS[1]: machines[1].address}
+    with machines[0].entered():
+        asyncio.run(paths.lead(others))
+        ip(f"route delete {_PODS[1]}")
+        asyncio.run(paths.verify())
+        asyncio.run(paths.lead(others))
+        assert _PODS[1] in ip("route show")
+
+
+def test_a_deleted_bridge_returns_with_its_pods(machines: list[MachineNetwork]) -> None:
+    with machines[0].entered():
+        asyncio.run(ensure_bridge(_PODS[0]))
+        ip(f"link add pod master {BRIDGE} type veth peer name inside")
+        ports = asyncio.run(ensure_ports(()))
+        ip(f"link delete {BRIDGE}")
+        asyncio.run(ensure_bridge(_PODS[0]))
+        asyncio.run(ensure_ports(ports))
+        assert "pod@inside" in ip(f"link show master {BRIDGE}")

@@ -65,6 +65,7 @@ class NodeProblems:
 
     def __init__(self, *, owns_network: bool = True) -> None:
         """Start without problems. Another program's pod network writes its conditions itself."""
+        self.owns_network = owns_network
         self._types = (*_ALWAYS, NETWORK_UNAVAILABLE, POLICY_DEGRADED) if owns_network else _ALWAYS
         self.messages: dict[Problem, str] = {}
         self.changed = asyncio.Event()

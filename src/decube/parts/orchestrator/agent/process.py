@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.client.kubernetes.kubeconfig import Access
+    from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.options import Options
 
     Work = Callable[[], Awaitable[None]]
@@ -88,9 +89,8 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
     facts = Facts(options.logs, machine.memory_bytes, dns=(DNS_ADDRESS,))
     objects = ServiceObjects(api)
     manifests = Manifests(options.static_pods, options.name, clock)
-    owns_network = is_free(options.cni)
-    problems, policies = NodeProblems(owns_network=owns_network), None
-    if owns_network:
+    problems, policies = NodeProblems(owns_network=is_free(options.cni)), None
+    if problems.owns_network:
         policies = Policies(api, access, runtime, options.name, clock, problems=problems)
     references = References(api, objects.services, machine.allocatable(), clock)
     csi = Csi(api, references, options, clock)
@@ -109,8 +109,7 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         csi=csi.volumes,
         local=local,
     )
-    own = {"fieldSelector": f"metadata.name={options.name}"}
-    nodes = SharedFollower(Follower(api, Resource("v1", "nodes"), own))
+    nodes = _own_node(api, options.name)
     registration = Registration(
         api, runtime, machine, nodes, clock, problems=problems, events=node.events
     )
@@ -119,8 +118,7 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         access, options.kubeconfig, clock, node=options.name if options.has_joined else ""
     )
     await _register(registration, manifests, credentials)
-    cleaning = Cleaning(runtime, facts, clock)
-    network = Network(api, options, problems, clock)
+    cleaning, network = Cleaning(runtime, facts, clock), Network(api, options, problems, clock)
     about = _about(options, version, access)
     work: dict[str, Work] = {
         "registration": partial(registration.run, ready),
@@ -141,17 +139,30 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         "certificate": credentials.run,
         "network": partial(network.run, servers.places, nodes, objects, policies),
     }
+    try:
+        await _run_together(work | _optional_work(options, about, containerd, clock))
+    finally:
+        node.probes.close()
+        await runtime.close()
+        api.close()
+
+
+def _own_node(api: Kubernetes, name: str) -> SharedFollower:
+    selector = {"fieldSelector": f"metadata.name={name}"}
+    return SharedFollower(Follower(api, Resource("v1", "nodes"), selector))
+
+
+def _optional_work(
+    options: Options, about: dict[str, Any], containerd: OwnContainerd, clock: Clock
+) -> dict[str, Work]:
+    """Return the tasks that only some agents have."""
+    work: dict[str, Work] = {}
     if containerd.is_own():
         work["containerd"] = partial(containerd.keep, clock)
     if options.heartbeats:
         beat = partial(send_heartbeats, options.heartbeats, about, options.heartbeat_s, clock)
         work["heartbeats"] = beat
-    try:
-        await _run_together(work)
-    finally:
-        node.probes.close()
-        await runtime.close()
-        api.close()
+    return work
 
 
 async def _register(

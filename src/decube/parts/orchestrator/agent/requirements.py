@@ -5,6 +5,7 @@ Packages and settings are looked up. A trial pod and real traffic show the rest.
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import socket as sockets
@@ -57,8 +58,9 @@ def _only_check() -> Iterator[None]:
         try:
             lock.bind("\0decube-agent-check")
         except OSError as error:
-            text = "another `decube agent check` runs on this machine"
-            raise Unavailable(text, hint="try again when it has finished") from error
+            if error.errno == errno.EADDRINUSE:  # Other errors come from other systems than Linux.
+                text = "another `decube agent check` runs on this machine"
+                raise Unavailable(text, hint="try again when it has finished") from error
         yield
 
 

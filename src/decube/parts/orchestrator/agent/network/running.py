@@ -78,6 +78,7 @@ class Network:
         self._problems = problems
         self._clock = clock
         self._has_masquerade = False
+        self._ports: set[str] = set()
 
     async def run(
         self,
@@ -177,6 +178,7 @@ class Network:
             await setup.ensure_bridge(pod_range)
             options = self._options
             setup.ensure_configuration(pod_range, options.cni, options.data / "addresses")
+            self._ports = await setup.ensure_ports(self._ports)
 
     @contextmanager
     def _reporting(self, problem: Problem) -> Iterator[None]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import ipaddress
 import json
 import socket
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -22,7 +23,7 @@ from decube.parts.orchestrator.resources.number_ranges import NETWORK, POD_NETWO
 from decube.parts.orchestrator.service_proxy.programs import commit, has_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
 BRIDGE: Final = "decube0"
 FILE: Final = "10-decube.conflist"
@@ -69,18 +70,41 @@ async def ensure_bridge(pod_range: str) -> None:
         # A bridge without a hardware address of its own changes it with each pod.
         hardware = ":".join(f"{byte:02x}" for byte in (2, *network.network_address.packed, 1))
         await run_program("ip", "link", "add", BRIDGE, "address", hardware, "type", "bridge")
-    routes = json.loads(await run_program("ip", "-json", "-4", "route", "show", "dev", BRIDGE))
-    if {pod_range, str(NETWORK)} <= {route["dst"] for route in routes}:
+    if {pod_range, str(NETWORK)} <= await _routes_to_bridge():
         return
     gateway = network.network_address + 1
     lines = (
         f"link set {BRIDGE} up\n"
         f"address replace {gateway}/{network.prefixlen} dev {BRIDGE}\n"
-        f"route replace {pod_range} dev {BRIDGE} proto kernel src {gateway}\n"
         # Connections of the machine itself to Services need a way before nftables sees them.
         f"route replace {NETWORK} dev {BRIDGE}\n"
     )
     await run_program("ip", "-batch", "-", text=lines)
+    if pod_range not in await _routes_to_bridge():  # Only a new address brings its route.
+        await run_program("ip", "route", "append", pod_range, "dev", BRIDGE)
+
+
+async def _routes_to_bridge() -> set[str]:
+    listing = await run_program("ip", "-json", "-4", "route", "show", "dev", BRIDGE)
+    return {route["dst"] for route in json.loads(listing)}
+
+
+async def ensure_ports(known: Collection[str]) -> set[str]:
+    """Return the bridge's ports, after attaching the known ones that still exist.
+
+    Pods lose their connection when another program deletes the bridge. Raises `Unavailable`.
+    """
+    listing = await run_program("ip", "-json", "-brief", "link", "show", "master", BRIDGE)
+    attached = {link["ifname"] for link in json.loads(listing) if link}
+    detached = {name for _, name in socket.if_nameindex() if name in known} - attached
+    if detached:
+        lines = "".join(
+            f"link set {name} master {BRIDGE}\nlink set {name} type bridge_slave hairpin on\n"
+            for name in detached
+        )
+        with suppress(Unavailable):  # A pod can end at this moment.
+            await run_program("ip", "-force", "-batch", "-", text=lines)
+    return attached | detached
 
 
 async def ensure_bridge_filter() -> None:
