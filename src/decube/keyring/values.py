@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -15,7 +15,7 @@ import msgspec
 from decube.keyring.keys import JOBS, KUBERNETES
 from decube.keyring.row import KEY, unchanged
 from decube.kit.encryption import UnknownSecret, UnreadableValue, secret_id
-from decube.kit.errors import Damaged
+from decube.kit.errors import Corrupt, Damaged
 from decube.kit.escaping import escaped
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
@@ -107,28 +107,23 @@ async def values_in_store(store: Store, *, serializable: bool = False) -> list[E
 
 async def read_dump(pieces: AsyncIterable[bytes]) -> DumpContents:
     """Return the keyring and the encrypted values of a dump. Raises `Damaged`."""
-    from decube import _native  # noqa: PLC0415 - a server on an external etcd does not load it
+    from decube.store.dump_items import dump_items  # noqa: PLC0415 - loads the extension module
 
-    decoder = _native.DumpDecoder()
     row: bytes | None = None
     values: list[EncryptedValue] = []
-
-    def feed(piece: bytes) -> None:
-        nonlocal row
-        for item in decoder.feed(piece):
-            match item:
-                case ("put", (bytes(key), bytes(value), *_)) if key == KEY:
-                    row = value
-                case ("put", (bytes(key), bytes(value), *_)) if key.startswith(_PREFIXES):
-                    location = next(each for each in LOCATIONS if key.startswith(each.prefix))
-                    values.extend(_values_in(location, key, value))
-
     try:
-        async for piece in pieces:
-            await asyncio.to_thread(feed, piece)
-        decoder.finish()
-    except _native.StoreError as error:
-        raise Damaged(f"the dump is damaged: {error.args[1]}") from None
+        async with aclosing(dump_items(pieces)) as items:
+            async for item in items:
+                match item:
+                    case ("put", (key, value, *_)) if key == KEY:
+                        row = value
+                    case ("put", (key, value, *_)) if key.startswith(_PREFIXES):
+                        location = next(each for each in LOCATIONS if key.startswith(each.prefix))
+                        values += _values_in(location, key, value)
+    except Damaged:
+        raise
+    except Corrupt as error:
+        raise Damaged(error.message) from error
     return DumpContents(row, values)
 
 

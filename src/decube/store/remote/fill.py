@@ -18,13 +18,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube import _native
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import (
     AlreadyExists,
     Conflict,
-    Corrupt,
     DecubeError,
     Denied,
     Invalid,
@@ -33,6 +31,7 @@ from decube.kit.errors import (
 )
 from decube.model.guarded_keys import JOB_PREFIXES
 from decube.model.server_secrets import SERVER_SECRETS
+from decube.store.dump_items import dump_items
 from decube.store.remote.codec import encode_put, encode_txn
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
 from decube.store.types import (
@@ -48,7 +47,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterable, Collection, Mapping
+    from collections.abc import AsyncIterable, Collection, Mapping
 
     from decube.kit.clock import Clock
     from decube.store.remote.store import RemoteStore
@@ -86,7 +85,7 @@ async def check_sizes(store: RemoteStore, pieces: AsyncIterable[bytes]) -> None:
     Raises `TooLarge` with the key, and `Corrupt` for a damaged dump.
     """
     largest, largest_bytes = None, 0
-    async with aclosing(_items(pieces)) as items:
+    async with aclosing(dump_items(pieces)) as items:
         async for item in items:
             match item:
                 case ("put", (key, value, _, _, _, lease)) if (
@@ -157,7 +156,7 @@ class Filling:
         await self._begin()
         keeping = asyncio.create_task(self._keep_leases(), name="fill-leases")
         try:
-            async with aclosing(_items(pieces)) as items:
+            async with aclosing(dump_items(pieces)) as items:
                 async for item in items:
                     await self._accept(item)
             await self._flush()
@@ -326,18 +325,6 @@ class Filling:
     async def _read_position(self) -> KeyValue | None:
         kvs = (await self._store.range(RangeRequest(range=_POSITION))).kvs
         return kvs[0] if kvs else None
-
-
-async def _items(pieces: AsyncIterable[bytes]) -> AsyncGenerator[Any]:
-    """Decode a dump. Raises `Corrupt`."""
-    decoder = _native.DumpDecoder()
-    try:
-        async for piece in pieces:
-            for item in await asyncio.to_thread(decoder.feed, piece):
-                yield item
-        decoder.finish()
-    except _native.StoreError as error:
-        raise Corrupt(f"the dump is damaged: {error.args[1]}") from None
 
 
 def _decode(found: KeyValue) -> Position | None:

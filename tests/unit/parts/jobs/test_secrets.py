@@ -10,6 +10,7 @@ from tests.support.keyring import keyring_of
 from tests.support.stores import embedded
 
 from decube.keyring.sources import SECRET_FILE
+from decube.keyring.values import values_in_store
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Corrupt, Invalid
 from decube.kit.ids import RandomIds
@@ -145,6 +146,7 @@ async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
     registered = RegistrationSpec(token=sealed)
     await put(store, OCTAVIUS_EXECUTORS, OctaviusExecutor(ObjectMeta(name=Name("e")), registered))
     assert await rotation.run() == 0
+    assert len(await values_in_store(store)) == 5, "the keyring knows each of these places"
 
     new = "n" * 40
     write(file, new)
