@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.access.authentication.bearer_tokens.types import TOKENS
-from decube.access.authorization.types import GROUP
+from decube.access.authorization.types import GROUP, ClusterRole, ClusterRoleBinding
 from decube.access.state import KEY, decode_state
 from decube.model.recovery import below, decode_object, name_in
 from decube.model.server_secrets import SIGNING_KEYS_PREFIX
@@ -35,8 +35,11 @@ def plan_access(rollback: Rollback, plan: RecoveryPlan) -> None:
     for key, value in below(_TOKENS, restored).items():
         if key not in later:
             writes[key] = None
-            user = decode_object(value).get("spec", {}).get("user", "?")
-            plan.report("token", name_in(key, _TOKENS), "revoked", f"of {user}: stays revoked")
+            match decode_object(value):
+                case {"spec": {"user": str(user)}}:
+                    plan.report(
+                        "token", name_in(key, _TOKENS), "revoked", f"of {user}: stays revoked"
+                    )
     writes |= dict.fromkeys(below(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
     for key, value in below(RBAC, restored).items():
         if (narrowed := _narrowed(value, later.get(key))) != value:
@@ -63,7 +66,10 @@ def _narrowed(value: bytes, later: bytes | None) -> bytes | None:
     """Return a role or binding with only what its later version allows too; None for nothing."""
     if later is None or later == value:
         return later
-    item, newer = decode_object(value), decode_object(later)
+    try:
+        item, newer = _read(value), _read(later)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return None  # an unreadable version allows nothing
     if item.get("roleRef") != newer.get("roleRef"):
         return None
     narrowed: dict[str, Any] = dict(item)
@@ -71,6 +77,13 @@ def _narrowed(value: bytes, later: bytes | None) -> bytes | None:
         if item.get(field):
             narrowed[field] = _common(field, item[field], newer.get(field) or [])
     return value if narrowed == item else msgspec.json.encode(narrowed)
+
+
+def _read(value: bytes) -> dict[str, Any]:
+    """Return a role or binding whose rules and subjects are valid. Raises `DecodeError`."""
+    for kind in (ClusterRole, ClusterRoleBinding):
+        msgspec.json.decode(value, type=kind)
+    return decode_object(value)
 
 
 def _common(field: str, entries: list[Any], later: list[Any]) -> list[Any]:

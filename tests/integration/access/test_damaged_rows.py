@@ -14,6 +14,7 @@ from tests.support.node import EtcdProcess
 from tests.support.orchestrator import Orchestrator
 from tests.support.stores import remote
 
+from decube.access.server_secrets import has_key
 from decube.access.state import KEY, read_state
 from decube.config.settings import Settings
 from decube.daemon.store import open_embedded
@@ -89,3 +90,8 @@ async def test_the_rows_of_an_etcd_are_repaired(
             assert (await read_state(store))[0].by == "decube store repair"
             left = [row.key async for row in read_all(store, KeyRange.prefix(b"/"))]
             assert left == [KEY, *keys[2:]]
+
+            await store.txn(Txn(success=(Put(b"/decube/keyring", GARBAGE),)))
+            kept = Cli()("store", "repair", "--endpoints", etcd.etcd_address, "--yes")
+            assert (kept.returncode, "--lost-secret keyring" in kept.stderr) == (12, True)
+            assert await has_key(store, b"/decube/keyring")

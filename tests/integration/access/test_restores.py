@@ -119,3 +119,23 @@ def test_a_snapshot_with_access_control_fills_another_server(
         assert decube("kv", "get", "/decube/x", "--endpoints", other.etcd_address).returncode != 0
         bob = Cli({"DECUBE_ADDRESS": other.rest_address, "DECUBE_TOKEN": token})
         assert bob("pods", "list", "-o", "name").stdout == "pod/a\n"
+
+
+def test_a_restore_to_a_point_in_time_keeps_later_revocations(
+    node: NodeProcess, decube: Cli, tmp_path: Path
+) -> None:
+    """The log showed that a token was revoked after that point, but it was valid again."""
+    node.ensure_started()
+    for user in ("ada", "bob"):
+        assert decube("access", "tokens", "create", user).returncode == 0
+    created = json.loads(decube("snapshots", "create", "-o", "json").stdout)
+    assert decube("access", "tokens", "revoke", "--user", "bob").returncode == 0
+    assert decube("access", "tokens", "create", "intruder").returncode == 0
+    node.kill()
+
+    old = str(node.directory / "data")
+    point = ("--log-dir", old, "--to-revision", created["etcd_revision"])
+    target = ("--data-dir", str(tmp_path / "new"), "-o", "json")
+    restored = decube("snapshots", "restore", "--from", old, *point, *target)
+    assert [token["user"] for token in json.loads(restored.stdout)["tokens"]] == ["ada"]
+    assert "of bob: stays revoked" in restored.stderr

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Any
 import httpx2
 from tests.support.cli import Cli, InnerCli
 from tests.support.executor import ExecutorProcess
-from tests.support.node import NodeProcess
+from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.replicas import Replicas
 from tests.support.waiting import wait_until
+
+from decube.daemon.recovery.server import PENDING_FILE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -160,6 +162,37 @@ def test_a_restore_on_a_new_machine_asks_the_executors(tmp_path: Path) -> None:
             (tmp_path / "waiting").touch()
             jobs.wait("SUCCEEDED", "again")
         assert jobs.starts() == dict.fromkeys(("ended", "started", "waiting", "new"), 1)
+
+
+def test_a_filled_etcd_and_an_interrupted_promotion_hold_queued_runs(tmp_path: Path) -> None:
+    def held(server: NodeProcess) -> str:
+        listed = InnerCli({"DECUBE_ADDRESS": server.rest_address})(
+            "jobs", "runs", "--state", "in_doubt", "-o", "name"
+        )
+        return listed.stdout
+
+    for name in ("etcd", "other"):
+        (tmp_path / name).mkdir()
+    with NodeProcess(tmp_path, **SETTINGS) as node, EtcdProcess(tmp_path / "etcd") as etcd:
+        node.ensure_started()
+        decube = InnerCli({"DECUBE_ADDRESS": node.rest_address})
+        jobs = Jobs(node, tmp_path)
+        jobs.queue("free", "queued")
+        assert decube("snapshots", "create").returncode == 0
+        node.kill()
+        (tmp_path / "data" / PENDING_FILE).write_text('{"cause": "promotion"}')
+        node.ensure_started()
+        assert held(node) == f"run/{jobs.ids['queued']}\n"
+        assert not (tmp_path / "data" / PENDING_FILE).exists()
+
+        etcd.ensure_started()
+        source = ("--from", str(tmp_path / "data"))
+        filled = decube("snapshots", "restore", *source, "--to-endpoint", etcd.etcd_address)
+        assert f"run/{jobs.ids['queued']}: job free: may have run since" in filled.stderr
+        store = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_STORE_ENDPOINTS": etcd.etcd_address}
+        with NodeProcess(tmp_path / "other", **store) as other:
+            other.ensure_started()
+            assert held(other) == f"run/{jobs.ids['queued']}\n"
 
 
 async def test_only_a_promotion_that_may_lose_writes_holds_runs(tmp_path: Path) -> None:

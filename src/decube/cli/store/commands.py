@@ -95,9 +95,9 @@ def repair(
 ) -> None:
     """List the rows of DeCube's objects that cannot be read, and repair them.
 
-    A damaged state of access control is replaced by "on". Other rows are deleted.
-    All of them are first saved in a file: in the data directory, or with
-    --endpoints in the current one. Keys of other programs are never touched.
+    A damaged state of access control is replaced by "on". Other rows are deleted,
+    except the keyring. They are first saved in a file: in the data directory, or
+    with --endpoints in the current one. Keys of other programs are never touched.
     Without options, it finds the data directory as `decube up` does.
 
     For example:
@@ -124,7 +124,13 @@ def repair(
     elif not result["rows"]:
         print_line("no damaged rows")
     elif result["repaired"]:
-        print_line(f"{len(result['rows'])} repaired; the old values are in {result['saved_in']}")
+        print_line(f"repaired; the old values are in {result['saved_in']}")
+    if any(row["repair"] == "none" for row in result["rows"]):
+        raise Corrupt(
+            "the keyring is damaged, and this command cannot repair it",
+            hint="restore a snapshot; `decube up --lost-secret keyring` deletes the encrypted "
+            "values instead",
+        )
     if dry_run and result["rows"]:
         raise Corrupt("the store has damaged rows", hint="run this command without --dry-run")
 
@@ -170,9 +176,10 @@ async def _repair(
     if rows and options.is_table:
         table = [(row["key"], row["repair"], row["problem"]) for row in rows]
         print_table(("KEY", "REPAIR", "PROBLEM"), table)
+    damaged = [item for item in damaged if item.is_repairable]
     if options.dry_run or not damaged:
         return {"rows": rows, "repaired": False}
-    confirm(f"repair the damaged rows ({len(rows)})", yes=options.yes)
+    confirm(f"repair the damaged rows ({len(damaged)})", yes=options.yes)
     file = save_rows(damaged, directory)
     await repair_rows(damaged, write)
     if any(item.row.key == KEY for item in damaged):

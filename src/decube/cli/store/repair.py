@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
@@ -16,6 +16,7 @@ from decube.access.authorization.kinds import (
     ROLES,
 )
 from decube.access.state import KEY, AccessState
+from decube.keyring import row as keyring
 from decube.kit.clock import SystemClock
 from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Conflict, Unavailable, system_reason
@@ -59,6 +60,7 @@ _KUBERNETES: Final = f"{ROOT}kubernetes/".encode()
 _NOT_OBJECTS: Final = (_KUBERNETES + b"reserved/", _KUBERNETES + b"servers/")
 _DECODERS: Final[dict[bytes, msgspec.json.Decoder[Any]]] = {
     KEY: msgspec.json.Decoder(AccessState),
+    keyring.KEY: msgspec.json.Decoder(keyring.Row),
     TIMELINE_KEY: msgspec.json.Decoder(Timeline),
     REVOCATIONS: msgspec.json.Decoder(int),
     **{kind.root.encode(): msgspec.json.Decoder(kind.type) for kind in _KINDS},
@@ -78,10 +80,20 @@ class DamagedRow(NamedTuple):
     problem: str
     value: bytes | None
 
+    @property
+    def is_repairable(self) -> bool:
+        """False for the keyring: deleting it gives up all encrypted values."""
+        return self.row.key != keyring.KEY
+
     def view(self) -> dict[str, str]:
         """Return what the command prints."""
-        repair: Literal["delete", "replace"] = "delete" if self.value is None else "replace"
-        return {"key": escaped(self.row.key), "problem": self.problem, "repair": repair}
+        repair = "delete" if self.value is None else "replace"
+        key = escaped(self.row.key)
+        return {
+            "key": key,
+            "problem": self.problem,
+            "repair": repair if self.is_repairable else "none",
+        }
 
 
 async def find_damage(store: Store) -> list[DamagedRow]:

@@ -193,7 +193,7 @@ def _plan_bindings(
             plan.report(kind, name, "removed", f"the snapshot lacks its namespace {namespace}")
             continue
         item = decode_object(value)
-        subjects = item.get("subjects") or []
+        subjects = item["subjects"] if isinstance(item.get("subjects"), list) else []
         kept = [subject for subject in subjects if _namespace_of(subject) not in removed]
         if kept != subjects:
             plan.writes[key] = msgspec.json.encode({**item, "subjects": kept})

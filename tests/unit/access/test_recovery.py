@@ -1,0 +1,38 @@
+"""Newer data takes permissions away from restored roles, and adds none."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+import msgspec
+import pytest
+
+from decube.access.recovery import RBAC, plan_access
+from decube.model.recovery import RecoveryPlan, Rollback
+
+KEY = RBAC + b"clusterroles/a"
+
+
+def role(*verbs: str, **fields: Any) -> bytes:  # noqa: ANN401 - JSON
+    rule = {"verbs": verbs, "apiGroups": [""], "resources": ["pods"], **fields}
+    return msgspec.json.encode({"metadata": {"name": "a"}, "rules": [rule]})
+
+
+@pytest.mark.parametrize(
+    ("restored", "later", "expected"),
+    [
+        (role("get"), role("get", "delete"), role("get")),
+        (role("get", "delete"), role("get"), role("get")),
+        (role("*"), role("get"), role("get")),
+        (role("get"), role("get", resourceNames=["web"]), role("get", resourceNames=["web"])),
+        (role("get"), role("delete"), b'{"metadata":{"name":"a"},"rules":[]}'),
+        (role("get"), b'{"metadata":{"name":"a"},"rules":7}', None),
+    ],
+)
+def test_a_role_allows_what_both_versions_allow(
+    restored: bytes, later: bytes, expected: bytes | None
+) -> None:
+    plan, now = RecoveryPlan(), datetime(2026, 1, 31, tzinfo=UTC)
+    plan_access(Rollback(restored={KEY: restored}, later={KEY: later}, now=now), plan)
+    assert plan.writes.get(KEY, restored) == expected
