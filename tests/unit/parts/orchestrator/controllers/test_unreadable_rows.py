@@ -42,21 +42,22 @@ async def collect_garbage(plane: ControlPlane) -> None:
 
 async def test_dependents_stay_until_their_unreadable_owner_is_deleted() -> None:
     """The garbage collector took an owner that it could not read for a deleted one."""
-    async with new_control_plane() as plane:
-        await plane.create(sample("Deployment", "web"))
-        await plane.until(lambda: plane.all("Pod"), "a pod")
-        (replica_set,) = plane.all("ReplicaSet")
-        await damage(plane, "Deployment", "web")
-        await collect_garbage(plane)
-        await plane.resources.get(
-            kind_named("ReplicaSet"), "default", replica_set["metadata"]["name"]
-        )
+    async with embedded() as store:
+        async with control_plane(store) as plane:
+            await plane.create(sample("Namespace", "default"))
+            await plane.create(sample("Deployment", "web"))
+            await plane.until(lambda: plane.all("Pod"), "a pod")
+            name = plane.all("ReplicaSet")[0]["metadata"]["name"]
+            await damage(plane, "Deployment", "web")
+        async with control_plane(store) as plane:
+            await collect_garbage(plane)
+            await plane.resources.get(kind_named("ReplicaSet"), "default", name)
 
-        orphan = DeleteOptions(propagation_policy="Orphan")
-        with pytest.raises(Refused, match="cannot be orphaned"):
-            await plane.resources.delete(kind_named("Deployment"), "default", "web", orphan)
-        await plane.delete("Deployment", "web")
-        await plane.until(lambda: not plane.all("Pod"), "the dependents are collected")
+            orphan = DeleteOptions(propagation_policy="Orphan")
+            with pytest.raises(Refused, match="cannot be orphaned"):
+                await plane.resources.delete(kind_named("Deployment"), "default", "web", orphan)
+            await plane.delete("Deployment", "web")
+            await plane.until(lambda: not plane.all("Pod"), "the dependents are collected")
 
 
 async def test_a_watch_sees_no_deletion_until_the_row_is_deleted() -> None:
@@ -97,6 +98,7 @@ async def test_after_a_restart_no_plan_takes_an_unreadable_object_for_absent() -
                 world.get(kind_named("Node"), "", "web")
             steps = DaemonSets().plan(plane.all("DaemonSet")[0], world).steps
             assert not [step for step in steps if isinstance(step, Remove)]
+            assert "deletionTimestamp" not in plane.all("Pod", "web")[0]["metadata"]
 
             await plane.delete("Pod", "user-of-the-claim")
             await plane.until(lambda: not plane.all("PersistentVolumeClaim"), "the claim is gone")
