@@ -32,7 +32,7 @@ FLAGS: Final = frozenset(
         *("--help", "-h", "--yes", "-y", "--ignore-not-found", "--all-namespaces", "-A"),
         *("--skip-hash-check", "--force", "--dry-run", "--empty", "--replace-data", "--end-tokens"),
         *("--watch", "-w", "--show-labels", "--all", "--wait", "--no-wait", "--undo"),
-        *("--ignore-daemonsets", "--delete-emptydir-data"),
+        *("--ignore-daemonsets", "--delete-emptydir-data", "--ignore-later"),
     }
 )
 """The options without a value of the commands below. Other options have one."""
