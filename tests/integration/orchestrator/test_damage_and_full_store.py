@@ -17,6 +17,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 
+from decube.parts.orchestrator.resources.local_volumes import STATE, State, metadata_on, source_on
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -172,3 +173,28 @@ def test_deletions_work_on_a_full_store_after_a_restart(
         wait_until(lambda: health(server) == (200, ""), "the server is healthy")
         server.kubectl("create", "deployment", "web", "--image=any")
         wait_until(lambda: server.kubectl("get", "pods", "-o", "name"), "all controllers work")
+
+
+def test_a_local_volume_is_deleted_on_a_full_store(tmp_path: Path) -> None:
+    """The request and the agent's confirmation are both writes."""
+    metadata = metadata_on("one", "data", State.PRESENT)
+    modes, size = {"accessModes": ["ReadWriteOnce"]}, {"storage": "1Mi"}
+    volume = {**modes, **source_on("one", "data"), "capacity": size}
+    volume["persistentVolumeReclaimPolicy"] = "Delete"
+    claim = {**modes, "volumeName": "data", "resources": {"requests": size}}
+    items = [
+        {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "one"}},
+        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": volume},
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}}
+        | {"spec": claim},
+    ]
+    with Orchestrator(tmp_path, DECUBE_ETCD_QUOTA_BACKEND_BYTES=str(_QUOTA_BYTES)) as server:
+        server.ensure_started()
+        server.kubectl("create", "-f", "-", given="".join(map(json.dumps, items)))
+        server.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", "pv/data", "pvc/data")
+        fill(server)
+        server.kubectl("delete", "pvc", "data")
+        server.kubectl("wait", "--for=jsonpath={.status.phase}=Released", "pv/data")
+        as_node = ("--as=system:node:one", "--as-group=system:nodes")
+        server.kubectl("annotate", "--overwrite", "pv", "data", f"{STATE}=Deleted", *as_node)
+        wait_until(lambda: not server.kubectl("get", "pv", "-o", "name"), "the volume is gone")
