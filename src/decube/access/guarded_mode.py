@@ -62,12 +62,11 @@ _GRANTABLE: Final = frozenset(
     {Permission("list", "nodes", ""), Permission("update", "nodes/status", "")}
 )
 """Mube's agents send no token, so a role of anonymous clients can allow their routes."""
-NAMESPACE_KEYS: Final = KeyRange.prefix(NAMESPACES_PREFIX)
-"""A store has these keys from the first start of the orchestrator."""
+_NAMESPACE_KEYS: Final = KeyRange.prefix(NAMESPACES_PREFIX)
 _TRUSTED_KEYS: Final = (
     KeyRange(KUBERNETES_SECRET_KEY),
     KeyRange(JOBS_SECRET_KEY),
-    NAMESPACE_KEYS,
+    _NAMESPACE_KEYS,
     *map(KeyRange.prefix, (*JOB_PREFIXES, FINISHED_RUNS_PREFIX)),
 )
 _READ_S_MAX: Final = 2.0
@@ -213,6 +212,12 @@ class GuardedMode:
             accepts=_ACCEPTS,
             hint=_HINT,
         )
+
+
+async def has_namespaces(store: Store) -> bool:
+    """Return whether the orchestrator has ever used a store."""
+    request = RangeRequest(range=_NAMESPACE_KEYS, limit=1, keys_only=True)
+    return bool((await store.range(request)).kvs)
 
 
 async def _has_trusted_keys(store: Store, *, serializable: bool) -> bool:

@@ -15,7 +15,7 @@ import structlog
 
 from decube.access.authorization.built_in_roles import BUILT_IN_BINDINGS, BUILT_IN_ROLES
 from decube.access.authorization.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS
-from decube.access.guarded_mode import NAMESPACE_KEYS
+from decube.access.guarded_mode import has_namespaces
 from decube.access.users import ADMINISTRATORS, ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED
 from decube.model.names import Namespace
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
@@ -40,7 +40,7 @@ _log = structlog.get_logger("decube.access")
 
 async def remove_planted_grants(store: Store) -> None:
     """Remove them, unless the orchestrator has used this store. Raises what the store raises."""
-    if (await store.range(RangeRequest(range=NAMESPACE_KEYS, limit=1, keys_only=True))).kvs:
+    if await has_namespaces(store):
         return
     for kind in (CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS):
         for row in (await store.range(RangeRequest(range=kind.scope()))).kvs:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.access.control import AccessControl
 from decube.access.guarded_mode import GuardedMode, OwnerToken
+from decube.access.planted_tokens import mark_planted_tokens
 from decube.access.restores import KeptAccess
 from decube.access.web_sessions import WebSessions
 from decube.client.local_token import FILE_NAME, ensure_token
@@ -27,6 +29,7 @@ from decube.election.leadership import Leadership
 from decube.keyring.snapshots import SnapshotKeys
 from decube.kit import logging
 from decube.kit.clock import SystemClock
+from decube.kit.errors import Exhausted
 from decube.kit.ids import RandomIds
 from decube.kit.log_file import Rotation
 from decube.objects.unreadable import UnreadableRows
@@ -112,8 +115,7 @@ async def open_application(
         is_standby=backend.is_standby,
     )
     kept = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
-    await access.open()
-    facts.part_problems.append(access.problem)
+    await _open_access(access, facts, backend)
     keys = await open_keyring(facts, backend, data_directory)
     mode = GuardedMode(access, store, backend.own, settings, _owner_token(data_directory))
     recovery = await open_recovery(
@@ -152,6 +154,14 @@ async def open_application(
     tasks.append(Task("health", HealthSocket(data_directory, facts).run))
     tasks += [Task("access", access.run), Task("keyring", keys.run)]
     return Application(parts, tuple(tasks), access)
+
+
+async def _open_access(access: AccessControl, facts: NodeFacts, backend: Backend) -> None:
+    await access.open()
+    facts.part_problems.append(access.problem)
+    if not access.is_on and not backend.is_standby():
+        with suppress(Exhausted):  # a server on a full etcd must start
+            await mark_planted_tokens(backend.own, backend.write_anyway or backend.own.txn)
 
 
 class _Common(NamedTuple):
