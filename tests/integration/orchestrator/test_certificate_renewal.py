@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import httpx2
 import pytest
+import yaml
 from tests.support.cli import Cli
 from tests.support.loopback_only import LoopbackOnly
 from tests.support.orchestrator import Orchestrator
@@ -24,7 +25,7 @@ from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
 from decube.parts.orchestrator.agent.credentials import Credentials
-from decube.parts.orchestrator.agent.joining import join
+from decube.parts.orchestrator.agent.joining import join, use_server
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -147,6 +148,21 @@ def test_a_new_address_of_the_machine_is_added(server: Orchestrator) -> None:
     assert not has_name(server, "172.30.0.2")
     subprocess.run(["ip", "address", "add", "172.30.0.2", "dev", "lo"], check=True)
     wait_until(lambda: has_name(server, "172.30.0.2"), "the certificate has the address")
+
+
+def test_a_node_follows_its_server_to_a_new_address(server: Orchestrator, tmp_path: Path) -> None:
+    """With a valid certificate, the agent ignored `--server` after a restore on a new machine."""
+    file, token = tmp_path / "kubeconfig", new_token(server)
+    asyncio.run(join(server.kubernetes_address, token, "moved", file, CLOCK.now()))
+    # `kubectl config` writes YAML, which the agent rejected if its command had a token.
+    content = json.loads(file.read_text())
+    content["clusters"][0]["cluster"]["server"] = "https://127.0.0.1:1"
+    file.write_text(yaml.safe_dump(content))
+    certificate = read_client_certificate(file)
+    asyncio.run(join(server.kubernetes_address, token, "moved", file, CLOCK.now()))
+    use_server(server.kubernetes_address, "moved", file)
+    assert is_accepted(file)
+    assert read_client_certificate(file) == certificate
 
 
 def test_a_node_with_an_expired_certificate_rejoins(server: Orchestrator, tmp_path: Path) -> None:

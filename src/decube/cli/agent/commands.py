@@ -78,7 +78,7 @@ def agent(
     import_structlog()
     from decube.client.kubernetes.kubeconfig import read_access
     from decube.parts.orchestrator.agent.health import heartbeat_s_of, reported_of
-    from decube.parts.orchestrator.agent.joining import join
+    from decube.parts.orchestrator.agent.joining import join, use_server
     from decube.parts.orchestrator.agent.machine import own_address, own_name
     from decube.parts.orchestrator.agent.options import Options
     from decube.parts.orchestrator.agent.process import run
@@ -90,6 +90,8 @@ def agent(
     is_own = file == data_dir / "kubeconfig"
     if token and (is_own or not file.exists()):
         asyncio.run(join(server, token, name, file, SystemClock().now()))
+    if server and is_own and file.exists():
+        use_server(server, name, file)
     if not (kubeconfig or file.exists()):
         file = own_kubeconfig(node)
     access = read_access(file)

@@ -43,6 +43,11 @@ def read_client_certificate(file: Path) -> tuple[bytes, bytes]:
     return _Merged(str(file), [(file, _read(file))]).client_certificate()
 
 
+def read_cluster(file: Path) -> tuple[str, bytes]:
+    """Return the URL of the current cluster, and its CA in PEM. Raises `Invalid`."""
+    return _Merged(str(file), [(file, _read(file))]).cluster()
+
+
 def read_listed_access(listed: str) -> Access:
     """Return the current access of the files in a value of `KUBECONFIG`. Raises `Invalid`.
 
@@ -62,8 +67,8 @@ def read_listed_access(listed: str) -> Access:
 def has_authority(file: Path, authority: str) -> bool:
     """Return whether a file is readable, and is that of the cluster with this CA in PEM."""
     try:
-        return _Merged(str(file), [(file, _read(file))]).authority() == authority.encode()
-    except (Invalid, OSError, ValueError, TypeError, AttributeError):
+        return read_cluster(file)[1] == authority.encode()
+    except Invalid:
         return False
 
 
@@ -115,9 +120,10 @@ class _Merged:
         except (ValueError, TypeError, AttributeError) as error:
             raise self._invalid(str(error)) from error
 
-    def authority(self) -> bytes:
-        cluster = self._entry("cluster", self._context("").fields.get("cluster", ""))
-        return _pem(cluster, "certificate-authority")
+    def cluster(self) -> tuple[str, bytes]:
+        with self._failures():
+            cluster = self._entry("cluster", self._context("").fields.get("cluster", ""))
+            return str(cluster.fields.get("server", "")), _pem(cluster, "certificate-authority")
 
     def _access(self, context: Mapping[str, Any]) -> Access:
         cluster = self._entry("cluster", context.get("cluster", ""))

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import hashlib
 import ssl
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from decube.client.http_client import HttpClient, Request
-from decube.client.kubernetes.kubeconfig import Access, read_client_certificate
+from decube.client.kubernetes.kubeconfig import Access, read_client_certificate, read_cluster
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.client.kubernetes.objects import Kubernetes
 from decube.client.rest import RestClient
@@ -80,8 +78,7 @@ async def join(server: str, token: str, name: str, file: Path, now: datetime) ->
     server = server or (earlier.server if earlier else "")
     if not server:
         raise Invalid("--token needs the server: add --server HOST:6443", field="server")
-    to = RestClient(server if "://" in server else f"https://{server}", _TIMEOUT_S).destination
-    to = to._replace(port=to.port or _PORT)
+    to = _destination_of(server)
     if earlier and not previous and earlier.server != f"https://{_address_of(to)}":
         raise Conflict(
             f"this machine is a node of another cluster, at {earlier.server}",
@@ -91,6 +88,16 @@ async def join(server: str, token: str, name: str, file: Path, now: datetime) ->
     trusted = ssl.create_default_context(cadata=authority.decode())
     access = Access(to._replace(context=trusted), token, "")
     await _request_certificate(access, authority, name, file, previous)
+
+
+def use_server(server: str, name: str, file: Path) -> None:
+    """Follow a cluster to another address, as after a restore. Raises `Invalid`.
+
+    The CA stays, so the node still trusts only its own cluster.
+    """
+    address, membership = _address_of(_destination_of(server)), _read_membership(file)
+    if membership.server != f"https://{address}":
+        _write(file, kubeconfig(address, membership.authority, membership.client, user=name))
 
 
 async def renew(access: Access, name: str, file: Path) -> None:
@@ -128,12 +135,20 @@ async def _request_certificate(
     finally:
         api.close()
     client = Issued(made["certificate"].encode(), key.private)
-    content = kubeconfig(_address_of(access.destination), authority, client, user=name)
+    _write(file, kubeconfig(_address_of(access.destination), authority, client, user=name))
+
+
+def _write(file: Path, content: bytes) -> None:
     try:
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         replace_file(file, content)
     except OSError as error:
         raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
+
+
+def _destination_of(server: str) -> Destination:
+    to = RestClient(server if "://" in server else f"https://{server}", _TIMEOUT_S).destination
+    return to._replace(port=to.port or _PORT)
 
 
 def _address_of(to: Destination) -> str:
@@ -151,9 +166,8 @@ def _digest_of(authority: bytes) -> str:
 def _read_membership(file: Path) -> _Membership:
     """Read a file that `join` wrote. Raises `Invalid`."""
     try:
-        found = msgspec.json.decode(file.read_bytes())
-        cluster = found["clusters"][0]["cluster"]
-        authority = base64.b64decode(cluster["certificate-authority-data"])
-        return _Membership(cluster["server"], authority, Issued(*read_client_certificate(file)))
-    except (OSError, ValueError, LookupError, TypeError) as error:
+        client = Issued(*read_client_certificate(file))
+        read_certificates(client.certificate)
+        return _Membership(*read_cluster(file), client)
+    except (Invalid, ValueError) as error:
         raise Invalid(f"{file} is not the kubeconfig of a node: remove it to join again") from error
