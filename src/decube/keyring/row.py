@@ -99,7 +99,8 @@ def secret_id(secret: str) -> str:
 
 @lru_cache(maxsize=64)
 def _encryption(secret: str) -> Encryption:
-    content = secret.encode(errors="surrogateescape")
+    # A setting can end with a line break, which the operator's copy in a file loses.
+    content = secret.strip().encode(errors="surrogateescape")
     if len(content) < SECRET_BYTES_MIN:
         # `cluster.secret` has no minimum length, so guessing a short one must be expensive.
         content = hashlib.scrypt(content, salt=_PURPOSE.encode(), n=1 << 14, r=8, p=1)

@@ -99,6 +99,15 @@ async def test_another_secret_is_named_and_changes_nothing(store: Store, tmp_pat
     assert not (tmp_path / "b" / SECRET_FILE).exists()
 
 
+async def test_the_saved_copy_of_a_secret_with_white_space_fits(
+    store: Store, tmp_path: Path
+) -> None:
+    """A variable ended with a line break, so the output of `cluster-secret show` was useless."""
+    first = await started(store, tmp_path / "a", secret=f"{A}\n")
+    write(tmp_path / "b" / SECRET_FILE, f"{A}\n\n")
+    assert (await started(store, tmp_path / "b")).stored == first.stored
+
+
 async def test_key_files_are_imported_and_then_not_needed(store: Store, tmp_path: Path) -> None:
     write(tmp_path / IDENTITY_FILE, f"{A}\n")
     write(tmp_path / JOBS_FILE, f"# keys\n{B}\n{NEW}\n")
