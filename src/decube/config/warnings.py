@@ -42,7 +42,7 @@ def warnings_about(loaded: Loaded, *, is_access_controlled: bool = False) -> lis
     """Return all warnings about the settings. Only a running server knows its access control."""
     settings = loaded.settings
     exposed = _exposed(settings, is_access_controlled=is_access_controlled)
-    found = [*_without_effect(loaded), *exposed, *_secrets(settings)]
+    found = [*_without_effect(loaded), *exposed, *_open_etcd(settings), *_secrets(settings)]
     if settings.api.rest.enabled and "*" in settings.api.rest.cors_origins:
         text = "every web page that a user on this network opens can call the REST API"
         found.append(Warned(text, {"setting": "api.rest.cors_origins"}))
@@ -56,6 +56,18 @@ def warnings_about(loaded: Loaded, *, is_access_controlled: bool = False) -> lis
     if settings.store.backend == "tikv" and not settings.node.advertise_address:
         found += _unreachable(settings)
     return found
+
+
+def _open_etcd(settings: Settings) -> Iterator[Warned]:
+    """Find an orchestrator on a real etcd without credentials, whose port has no guard."""
+    store, tls = settings.store, tls_of(settings, "etcd")
+    if not settings.orchestrator.enabled or store.backend not in ("cluster", "etcd"):
+        return
+    requires_certificates = secures_members(settings) or (tls and tls.client_auth == "require")
+    if not (requires_certificates or store.cert_file or store.username):
+        text = "every client that reaches etcd can take over the Kubernetes cluster"
+        hint = "let etcd require client certificates: see docs/howto/tls.md"
+        yield Warned(text, {"setting": "store.backend", "hint": hint})
 
 
 def _unreachable(settings: Settings) -> Iterator[Warned]:

@@ -63,6 +63,15 @@ def test_each_dangerous_setting_causes_one_warning(settings: dict[str, str], exp
     assert expected in "".join(found)
 
 
+def test_an_orchestrator_on_an_open_etcd_warns() -> None:
+    """Guarded mode cannot protect the port of a real etcd, and nothing said so."""
+    orchestrator = {"orchestrator.enabled": "true", "store.backend": "etcd"}
+    settings = {**orchestrator, "store.endpoints": "127.0.0.1:2379"}
+    assert "can take over" in "".join(warned(settings))
+    with_user = {**settings, "store.username": "decube", "store.password": "a"}
+    assert "can take over" not in "".join(warned(with_user))
+
+
 def test_a_server_with_access_control_warns_about_what_it_does_not_protect() -> None:
     open_ports = {"api.rest.address": ":8080", "node.listen_address": ":2379"}
     loaded = load(flags=[(key, value, "--set") for key, value in open_ports.items()])
