@@ -51,7 +51,9 @@ def _find_token(text: str, options: RemoteOptions) -> tuple[str, Path | None]:
     endpoint, files = Endpoint.parse(text), options.tls
     if not _is_local(endpoint):
         return text, None
-    tls = files and ClientTls(cacert=files.ca_file, cert=files.cert_file, key_file=files.key_file)
+    tls = None
+    if files is not None:
+        tls = ClientTls(cacert=files.ca_file, cert=files.cert_file, key_file=files.key_file)
     is_secure = endpoint.tls or files is not None
     url = f"{'https' if is_secure else 'http'}://{endpoint.target}"
     try:
