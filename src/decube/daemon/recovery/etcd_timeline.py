@@ -16,7 +16,6 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from decube.daemon.recovery.reporting import log_plan
 from decube.kit.errors import Conflict, DecubeError
 from decube.model.recovery import TIMELINE_KEY, Rollback, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
@@ -111,7 +110,7 @@ class EtcdTimeline:
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
         plan.writes[TIMELINE_KEY] = msgspec.json.encode(Timeline(cluster_id, rfc3339(rollback.now)))
         await planning.apply_plan(plan, self._store.txn, unchanged)
-        log_plan(plan)
+        planning.log_plan(plan)
 
     async def _later(self, restored: Rows, cluster_id: int, revision: int) -> Rows | None:
         """Return the rows of the old etcd's newest snapshot, if it is newer than the backup."""

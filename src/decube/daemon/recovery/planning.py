@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+import structlog
 
 from decube.access import recovery as access
 from decube.kit.errors import Conflict
@@ -35,6 +36,8 @@ _PREFIXES: Final = tuple(sorted((*_JOB_PREFIXES, *access.PREFIXES, *kubernetes.P
 _END: Final = KeyRange.prefix(_PREFIXES[-1]).end
 _OPERATIONS_MAX: Final = 100
 _TXN_BYTES_MAX: Final = 256 * 1024
+_LOGGED_MAX: Final = 200
+_log = structlog.get_logger("decube.recovery")
 
 
 class RowCollector:
@@ -127,3 +130,14 @@ def _batches(writes: Mapping[bytes, bytes | None]) -> Iterator[tuple[Operation, 
             batch, size_bytes = [], len(key) + len(value or b"")
         batch.append(Delete(KeyRange(key)) if value is None else Put(key, value))
     yield tuple(batch)
+
+
+def log_plan(plan: RecoveryPlan) -> None:
+    """Log what an applied plan means, up to a limit."""
+    for item in plan.consequences[:_LOGGED_MAX]:
+        _log.warning(
+            "the store went back in time", kind=item.kind, name=item.name, effect=item.message
+        )
+    if (omitted := len(plan.consequences) - _LOGGED_MAX) > 0:
+        hint = "`decube jobs runs --state in_doubt` lists the runs that wait for a decision"
+        _log.warning("more objects went back in time", count=omitted, hint=hint)

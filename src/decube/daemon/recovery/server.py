@@ -17,9 +17,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 import structlog
 
-from decube.daemon.recovery.etcd_timeline import EtcdTimeline
 from decube.daemon.recovery.gate import GatedStore
-from decube.daemon.recovery.reporting import log_plan
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.durable_files import replace_file, sync_directory
@@ -56,6 +54,8 @@ async def open_recovery(
     clock = SystemClock()
     gate = GatedStore(store)
     if settings.store.backend in ("etcd", "cluster"):
+        from decube.daemon.recovery.etcd_timeline import EtcdTimeline  # noqa: PLC0415 - only etcd
+
         gate.timeline = EtcdTimeline(store, settings.snapshot, directory, encryption, clock)
     recovery = ServerRecovery(backend, gate, encryption, directory, clock)
     await recovery.finish_interrupted()
@@ -225,7 +225,7 @@ class ServerRecovery:
             rollback = self._rollback(rows, pending)
             plan = await asyncio.to_thread(planning.plan_recovery, rollback)
             await planning.apply_plan(plan, self._backend.write_anyway or self._store.txn)
-            log_plan(plan)
+            planning.log_plan(plan)
             consequences = plan.consequences
             if (wait_s := plan.not_before_s - self._clock.now().timestamp()) > 0:
                 await self._clock.sleep(min(wait_s, 1.0))
