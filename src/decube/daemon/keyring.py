@@ -31,11 +31,13 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.backend import Backend
     from decube.daemon.facts import NodeFacts
+    from decube.parts.replication.membership import Membership
     from decube.store.types import TxnResult
 
 _INTERVAL_S: Final = 1.0
-_STANDBY_TRIES: Final = 50
-_STANDBY_PAUSE_S: Final = 0.1
+_ROTATION_WAIT_S_MAX: Final = 5.0
+_IDENTITY_WAIT_S_MAX: Final = 45.0
+_STANDBY_PAUSE_S: Final = 0.25
 _LOCATION_S_MAX: Final = 5.0
 _OTHER_USERS: Final = 0o007
 _CLOCK: Final = SystemClock()
@@ -78,8 +80,8 @@ class ServerKeyring:
         """Unlock the keyring. Raises `StartFailure`, `Invalid`, and what the store raises."""
         self._check_files()
         try:
-            if self._backend.is_standby():
-                await self._wait_for_primary()
+            if self._backend.replication is not None and self._backend.is_standby():
+                await self._wait_for_primary(self._backend.replication)
             else:
                 await self._check_snapshot_location()
             await self.keyring.apply()
@@ -175,13 +177,27 @@ class ServerKeyring:
                 if path.stat().st_mode & _OTHER_USERS:
                     _log.warning("every user of this machine can read a secret", file=str(path))
 
-    async def _wait_for_primary(self) -> None:
-        """Give a standby's copy a moment to get the keyring, or the one of a rotation."""
-        for _ in range(_STANDBY_TRIES):
-            with suppress(SecretMissing):
+    async def _wait_for_primary(self, replication: Membership) -> None:
+        """Give a standby's copy time to get the keyring, or the one of a rotation.
+
+        A new standby that starts together with its primary needs the primary's identity secret.
+        """
+        began_s, is_connected = _CLOCK.monotonic_s(), False
+        while True:
+            try:
                 await self.keyring.apply()
+            except SecretMissing:
+                wait_s_max = _ROTATION_WAIT_S_MAX
+            else:
                 if self.keyring.keys.kubernetes or not self._settings.orchestrator.enabled:
                     return
+                wait_s_max = _IDENTITY_WAIT_S_MAX
+            if _CLOCK.monotonic_s() - began_s > wait_s_max:
+                return
+            if not is_connected:
+                _log.info("waiting for the keyring of the primary", seconds_max=wait_s_max)
+                replication.connect()
+                is_connected = True
             await _CLOCK.sleep(_STANDBY_PAUSE_S)
 
     async def _check_snapshot_location(self) -> None:

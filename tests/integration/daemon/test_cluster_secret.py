@@ -214,3 +214,17 @@ async def test_a_standby_needs_the_secret_once_the_store_has_a_keyring(tmp_path:
             run(standby, "jobs", "secrets", "rotate")
 
         await asyncio.to_thread(rotate_and_promote)
+
+
+async def test_a_standby_that_starts_with_its_primary_has_the_same_ca(tmp_path: Path) -> None:
+    replicas = Replicas(tmp_path)
+    for node in replicas.nodes.values():
+        node.command.append("--orchestrator")
+        node.environment = {
+            **node.environment,
+            "DECUBE_CLUSTER_SECRET": IDENTITY,
+            "DECUBE_ORCHESTRATOR_ADDRESS": "127.0.0.1:0",
+        }
+    async with replicas:
+        first, second = (tmp_path / name / "data" / "kubernetes" / "ca.crt" for name in "ab")
+        assert first.read_text() == second.read_text()

@@ -186,14 +186,18 @@ class Membership:
             await self._clock.sleep(LOOK_INTERVAL_S)
             waited_s += LOOK_INTERVAL_S
 
-    async def run(self) -> None:
-        """Follow the role until cancelled."""
+    def connect(self) -> None:
+        """Start replicating, and send the addresses of the open ports to the peers."""
         self._core.announce(
             rest=self._addresses.rest_address,
             grpc=self._addresses.grpc_address,
             # Peers need host and port.
             etcd=self._addresses.etcd_address.removeprefix(HTTPS),
         )
+
+    async def run(self) -> None:
+        """Follow the role until cancelled."""
+        self.connect()
         while True:
             await self.follow_role()
             await self._clock.sleep(LOOK_INTERVAL_S)
