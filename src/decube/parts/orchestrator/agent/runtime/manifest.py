@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
 from decube.kit.manifest_yaml import KUBECTL, list_items
-from decube.kit.yaml_documents import YamlError, parse_documents
+from decube.kit.yaml_documents import YamlError, parse_document, parse_documents
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.resources.accepting import accept
 from decube.parts.orchestrator.resources.causes import Causes
@@ -29,11 +30,23 @@ _UID_LETTERS: Final = 32
 
 def static_pod(text: str, node: str, now: datetime) -> Object:
     """Return the pod in a file, as it runs on a node. Raises `Invalid`."""
+    uid = sha256(f"{node}\n{text}".encode()).hexdigest()[:_UID_LETTERS]
+    text = text.removeprefix("\ufeff")
     try:
-        pod = accept(_PODS, _only_object(text), WriteOptions(validation="Strict"))
-        _complete(pod, sha256(f"{node}\n{text}".encode()).hexdigest()[:_UID_LETTERS], node, now)
-    except (YamlError, Refused) as error:
+        return _pod_of(_only_object(text), uid, node, now)
+    except (YamlError, Refused, Invalid) as error:
+        # An earlier release read these files like settings: no-break spaces indent, and `y` is
+        # text. An upgrade must not stop their pods.
+        with suppress(YamlError, Refused, Invalid):
+            if isinstance(sent := parse_document(text), dict):
+                return _pod_of(sent, uid, node, now)
         raise Invalid(str(error)) from error
+
+
+def _pod_of(sent: Object, uid: str, node: str, now: datetime) -> Object:
+    """Return a validated pod. Raises `Refused` and `Invalid`."""
+    pod = accept(_PODS, sent, WriteOptions(validation="Strict"))
+    _complete(pod, uid, node, now)
     if needs := needs_of(pod):
         title, _, name = min(needs)
         raise Invalid(f"a static pod runs without the API, so it cannot refer to {title}/{name}")

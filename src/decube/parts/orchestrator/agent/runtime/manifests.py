@@ -6,12 +6,13 @@ changed file is another pod.
 
 from __future__ import annotations
 
+from codecs import BOM_UTF8
 from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
 from decube.kit.errors import Invalid
-from decube.kit.text_files import read_text
+from decube.kit.text_files import decode
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -64,9 +65,14 @@ class Manifests:
         from decube.parts.orchestrator.agent.runtime.manifest import static_pod  # noqa: PLC0415
 
         try:
-            # The pod's uid is a hash of the text, in which line endings do not count.
-            text = read_text(path).replace("\r\n", "\n").replace("\r", "\n")
-            return _File(stamp, static_pod(text, self._node, self._clock.now()))
-        except (ValueError, Invalid) as error:
+            return _File(stamp, static_pod(_text_of(path), self._node, self._clock.now()))
+        except (OSError, ValueError, Invalid) as error:
             _log.warning("a static pod cannot be used", file=str(path), error=str(error))
-            return before._replace(stamp=stamp)
+            return before if isinstance(error, OSError) else before._replace(stamp=stamp)
+
+
+def _text_of(path: Path) -> str:
+    """Return the text whose hash is the pod's uid, which must be the same in every release."""
+    data = path.read_bytes()
+    mark = "\ufeff" if data.startswith(BOM_UTF8) else ""
+    return mark + decode(data).replace("\r\n", "\n").replace("\r", "\n")
