@@ -71,3 +71,25 @@ def test_a_full_node_refuses_only_new_pods(cluster: Cluster) -> None:
     assert outcome(cluster, "first") == "Running"
     assert "OutOfcpu" in cluster.kubectl("get", "pod", "second")
     assert len(agent.containerd.pods()) == 2
+
+
+def test_a_pod_that_must_run_once_does_not_start_again(
+    cluster: Cluster, containerd: Containerd
+) -> None:
+    """After a restore, the API showed a removed pod as running, and its agent ran it again."""
+    (agent,) = cluster.agents
+    for name, policy in (("once", "Never"), ("always", "Always")):
+        cluster.run_pod(name, nodeName="one", restartPolicy=policy)
+        assert outcome(cluster, name) == "Running"
+
+    def container_id(name: str) -> str:
+        return str(cluster.pod(name)["status"]["containerStatuses"][0].get("containerID", ""))
+
+    first = container_id("always")
+    agent.stop()
+    containerd.remove_pods()
+    agent.start()
+    wait_until(lambda: container_id("always") not in ("", first), "the other pod runs again")
+    wait_until(lambda: not container_id("once"), "the pod has no container")
+    assert outcome(cluster, "once") == "ContainerStatusUnknown"
+    cluster.kubectl("delete", "pod", "once", "always", "--timeout=50s")

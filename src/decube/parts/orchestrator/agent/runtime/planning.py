@@ -194,3 +194,15 @@ def has_ended(pod: Object, runs: Runs) -> bool:
         if run is not None and run.exit_code and _is_over(container, policy, runs):
             return True
     return all(_is_over(container, policy, runs) for container in spec["containers"])
+
+
+def is_lost(pod: Object, runs: Runs) -> bool:
+    """Return whether a pod that must run only once has started, but the runtime lacks it.
+
+    A restore brings back such a status, although the pod has ended and was removed since.
+    """
+    status = pod.get("status", {})
+    if runs.pods or pod["spec"].get("restartPolicy") != "Never" or status.get("phase") in ENDED:
+        return False
+    states = (container.get("state", {}) for container in status.get("containerStatuses", ()))
+    return any("running" in state or "terminated" in state for state in states)

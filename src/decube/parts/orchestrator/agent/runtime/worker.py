@@ -15,7 +15,7 @@ from decube.kit.cancellation import is_being_cancelled
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.runtime.admission import is_scheduled
 from decube.parts.orchestrator.agent.runtime.ending import active_s_left, end, grace_s
-from decube.parts.orchestrator.agent.runtime.planning import ENDED, plan
+from decube.parts.orchestrator.agent.runtime.planning import ENDED, is_lost, plan
 from decube.parts.orchestrator.agent.runtime.starting import Blocked, Starter
 from decube.parts.orchestrator.agent.runtime.statuses import Seen, crash_loop, status_of
 
@@ -34,6 +34,10 @@ _OVER: Final = -1.0
 _DEADLINE: Final = {
     "reason": "DeadlineExceeded",
     "message": "Pod was active on the node longer than the specified deadline",
+}
+_LOST: Final = {
+    "reason": "ContainerStatusUnknown",
+    "message": "The pod has run before, and its result is unknown: the node does not have it",
 }
 _log = structlog.get_logger("decube.agent")
 
@@ -60,8 +64,8 @@ class PodWorker:
         self._retries = Backoff(_RETRIES)
         self._refusal_of = refusal_of
         self._refusal: Refusal | None = None
-        is_static = pod["metadata"]["uid"] in node.static.pods
-        self._is_admitted = is_static or "startTime" in pod.get("status", {})
+        self._is_static = pod["metadata"]["uid"] in node.static.pods
+        self._is_admitted = self._is_static or "startTime" in pod.get("status", {})
 
     @property
     def has_room(self) -> bool:
@@ -142,6 +146,8 @@ class PodWorker:
         if (left_s := active_s_left(self.pod, node.now())) is not None and left_s <= 0:
             status = {**self.pod["status"], "phase": "Failed", **_DEADLINE}
             self.pod = await node.write_status(self.pod, status)
+        if not self._is_static and is_lost(self.pod, runs):
+            await self._fail_as_lost()
         await self._adopt(runs)
         found = plan(self.pod, runs, node.probes.health, node.now_ns())
         for run in found.paused:
@@ -178,6 +184,14 @@ class PodWorker:
         status = {**self.pod.get("status", {}), "phase": "Failed", **self._refusal._asdict()}
         await self._node.write_status(self.pod, status)
         return False
+
+    async def _fail_as_lost(self) -> None:
+        """End the pod instead of running it a second time."""
+        reason = (_LOST["reason"], _LOST["message"])
+        self._waits |= {container["name"]: reason for container in self.pod["spec"]["containers"]}
+        status = {**self.pod["status"], "phase": "Failed", **_LOST}
+        self.pod = await self._node.write_status(self.pod, status)
+        self._node.events.record(self.pod, *reason, is_warning=True)
 
     async def _adopt(self, runs: Runs) -> None:
         """Take over the address and the volumes of a pod that runs."""
