@@ -36,12 +36,13 @@ _NODES: Final = _CORE + b"nodes/"
 _ACCOUNTS: Final = _CORE + b"serviceaccounts/"
 _SECRETS: Final = _CORE + b"secrets/"
 _JOIN_TOKENS: Final = _SECRETS + b"kube-system/node-token-"
+_POD_RANGES: Final = f"{ROOT}kubernetes/reserved/pod-ranges/".encode()
 PODS: Final = f"{ROOT}pods/".encode()
 SYSTEM_NAMESPACE: Final = _NAMESPACES + b"kube-system"
 """Exists in each store on which the orchestrator ran. Its uid identifies the cluster."""
 SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
 """The plan reads the `summary` of these rows."""
-PREFIXES: Final = (REVOCATIONS, *SUMMARIZED)
+PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
 _PERMANENT: Final = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
 _TOKEN_TYPE: Final = "kubernetes.io/service-account-token"  # noqa: S105 - a type
 
@@ -72,6 +73,7 @@ class _Summary(msgspec.Struct, array_like=True):
     identity: str
     node: str = ""
     is_token: bool = False
+    is_readable: bool = True
 
 
 _OBJECTS: Final = msgspec.json.Decoder(_Object)
@@ -91,7 +93,7 @@ def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
         identity += hashlib.sha256(item.data.token.encode()).hexdigest()
     node = item.spec.node_name if item.spec is not None else ""
     identity = identity or hashlib.sha256(value).hexdigest()
-    return msgspec.json.encode(_Summary(identity, node, is_token))
+    return msgspec.json.encode(_Summary(identity, node, is_token, bool(item.metadata.uid)))
 
 
 def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
@@ -152,6 +154,12 @@ def _plan_nodes(
     for key, value in below(PODS, restored if deleted else None).items():
         if _SUMMARIES.decode(value).node in deleted:
             plan.writes[key] = None
+    for key, holder in below(_POD_RANGES, restored).items():
+        if holder.decode(errors="replace") in deleted:
+            plan.writes[key] = None
+    for key in sorted(below(_NODES, later).keys() - restored.keys()):
+        text = "has joined since the snapshot: restart its agent, which registers it again"
+        plan.report("node", name_in(key, _NODES), "removed", text)
 
 
 def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan) -> None:
@@ -183,7 +191,8 @@ def _plan_bindings(
     removed = {
         name_in(key, _NAMESPACES)
         for key, value in below(_NAMESPACES, later).items()
-        if restored.get(key) != value
+        # An unreadable row is not another namespace: the restore repairs it.
+        if key not in restored or (restored[key] != value and _SUMMARIES.decode(value).is_readable)
     } - _PERMANENT
     for key, value in below(RBAC, later if removed else None).items():
         kind, name = describe(key)
