@@ -22,13 +22,14 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 REVOCATIONS: Final = f"{ROOT}access/revocations/".encode()
-_FRESH_S: Final = 1.0
-_CACHED_MAX: Final = 4096
+_FRESH_S, _FRESH_S_MAX = 1.0, 60.0
+_CACHED_MAX: Final = 16_384
 
 
 class _Lookup(NamedTuple):
     row: KeyValue
-    read_at_s: float
+    first_read_s: float
+    expires_s: float
     revoked_before_s: float
 
 
@@ -38,7 +39,12 @@ def revocation_key(key: bytes) -> bytes:
 
 
 class Revocations:
-    """Reads the records. The result for a version of an object is cached for a second."""
+    """Reads the records, and caches the result for each version of an object.
+
+    A restore reloads all objects, and its records reach a standby a moment later. So a result
+    expires after a second at first, and ever later while its object stays the same: open watches
+    check their tokens twice a second.
+    """
 
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
@@ -49,8 +55,11 @@ class Revocations:
         """Return the time before which the tokens bound to an object are revoked, or 0."""
         now_s = self._clock.monotonic_s()
         known = self._lookups.get(row.key)
-        if known is not None and known.row is row and now_s - known.read_at_s < _FRESH_S:
-            return known.revoked_before_s
+        first_read_s = now_s
+        if known is not None and known.row is row:
+            if now_s < known.expires_s:
+                return known.revoked_before_s
+            first_read_s = known.first_read_s
         request = RangeRequest(range=KeyRange(revocation_key(row.key)), serializable=True)
         found = (await self._store.range(request)).kvs
         try:
@@ -59,5 +68,6 @@ class Revocations:
             before_s = math.inf  # a damaged record must not revive tokens
         if len(self._lookups) >= _CACHED_MAX:
             self._lookups.clear()
-        self._lookups[row.key] = _Lookup(row, now_s, before_s)
+        fresh_s = min(max(_FRESH_S, (now_s - first_read_s) / 10), _FRESH_S_MAX)
+        self._lookups[row.key] = _Lookup(row, first_read_s, now_s + fresh_s, before_s)
         return before_s
