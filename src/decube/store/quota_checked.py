@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 from decube.kit.errors import Exhausted
 from decube.store.delegating import DelegatingStore
 from decube.store.limits import QUOTA, QUOTA_HINT
-from decube.store.types import Put, Txn
+from decube.store.types import has_put
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.store.protocol import Store
-    from decube.store.types import Operation, TxnResult
+    from decube.store.types import Txn, TxnResult
 
 
 class QuotaCheckedStore(DelegatingStore):
@@ -29,12 +29,6 @@ class QuotaCheckedStore(DelegatingStore):
 
     async def txn(self, request: Txn) -> TxnResult:
         """Evaluate a transaction; see `Store.txn`."""
-        if self._is_full() and _has_put(request):
+        if self._is_full() and has_put(request):
             raise Exhausted("database space exceeded", reason=QUOTA, hint=QUOTA_HINT)
         return await self._store.txn(request)
-
-
-def _has_put(operation: Operation) -> bool:
-    if isinstance(operation, Txn):
-        return any(map(_has_put, (*operation.success, *operation.failure)))
-    return isinstance(operation, Put)

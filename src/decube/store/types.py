@@ -161,6 +161,13 @@ class Txn(msgspec.Struct, frozen=True, kw_only=True):
 Operation = RangeRequest | Put | Delete | Txn
 
 
+def has_put(operation: Operation) -> bool:
+    """Return whether an operation is or contains a put, in either branch."""
+    if isinstance(operation, Txn):
+        return any(map(has_put, (*operation.success, *operation.failure)))
+    return isinstance(operation, Put)
+
+
 class PutResult(msgspec.Struct, frozen=True):
     """`previous` is set if it was requested and existed."""
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
 from decube.store.delegating import DelegatingStore
-from decube.store.types import Put, Txn
+from decube.store.types import has_put
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from decube.daemon.recovery.etcd_timeline import EtcdTimeline
     from decube.store.delegating import Pending, Result
     from decube.store.protocol import Store
-    from decube.store.types import RangeRequest, RangeResult, TxnResult
+    from decube.store.types import RangeRequest, RangeResult, Txn, TxnResult
 
 _WAIT_S_MAX: Final = 30.0
 
@@ -75,7 +75,7 @@ class GatedStore(DelegatingStore):
 
     async def txn(self, request: Txn) -> TxnResult:
         """Evaluate a transaction; see `Store.txn`."""
-        if self.timeline is not None and not self.timeline.is_recorded and _has_put(request):
+        if self.timeline is not None and not self.timeline.is_recorded and has_put(request):
             await self.timeline.check(record=True)
         if not self._open.is_set():
             await self._wait_until_open()
@@ -86,10 +86,3 @@ class GatedStore(DelegatingStore):
             self._writes -= 1
             if not self._writes:
                 self._idle.set()
-
-
-def _has_put(request: Txn) -> bool:
-    return any(
-        isinstance(operation, Put) or (isinstance(operation, Txn) and _has_put(operation))
-        for operation in request.success
-    )
