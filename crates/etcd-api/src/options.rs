@@ -11,7 +11,7 @@ use crate::access::OwnerToken;
 use crate::auth::JwtOptions;
 use crate::forward::FindPrimary;
 
-/// When the port keeps anonymous clients from the data that DeCube's guarded APIs trust.
+/// When the port keeps anonymous clients from the data that guarded APIs trust.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GuardMode {
     /// While the store has jobs, or objects of the Kubernetes API.

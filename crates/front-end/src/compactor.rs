@@ -1,4 +1,5 @@
-//! Removes compacted history in the background, in small batches.
+//! Removes compacted history in the background, in small batches, and lets the engine remove its
+//! own old versions.
 //!
 //! The changes up to the compacted revision name all versions that cannot be read any more: those
 //! that were replaced, and tombstones. The changes of the compacted revision itself are kept, for
@@ -7,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use decube_engine::Revision;
 use decube_key_value::{Error as EngineError, Write};
 use tokio::sync::watch;
@@ -20,6 +22,18 @@ use crate::snapshot::Storage;
 const BATCH: u32 = 1_000;
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+const GARBAGE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Collects the engine's garbage until the task is aborted. Each batch leaves a version of the head.
+pub(crate) async fn collect_garbage(storage: Storage, prefix: Bytes) {
+    loop {
+        if let Err(error) = storage.engine.collect_garbage(prefix.clone()).await {
+            tracing::warn!(%error, "cannot collect the garbage of the storage cluster");
+        }
+        sleep(GARBAGE_INTERVAL).await;
+    }
+}
 
 /// Follows the compactions of a term, until its feed ends. `done` is the last complete one.
 pub(crate) async fn run(

@@ -14,6 +14,9 @@ pub enum Error {
     /// The engine does not answer. Nothing was changed.
     #[error("{reason}")]
     Unavailable { reason: Arc<str> },
+    /// The engine is configured in a way that cannot be used. Nothing was changed.
+    #[error("{reason}")]
+    Unsupported { reason: &'static str },
     /// The engine did not answer whether it wrote.
     #[error("{reason}")]
     Unknown { reason: Arc<str> },
@@ -24,6 +27,7 @@ impl From<decube_key_value::Error> for Error {
         use decube_key_value::Error as Engine;
         match error {
             Engine::TooLarge => decube_engine::Error::RequestTooLarge.into(),
+            Engine::Unsupported { reason } => Self::Unsupported { reason },
             Engine::Unknown { .. } => Self::Unknown { reason: error.to_string().into() },
             Engine::Conflict | Engine::Unavailable { .. } => {
                 Self::Unavailable { reason: error.to_string().into() }

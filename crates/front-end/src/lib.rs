@@ -214,10 +214,14 @@ impl FrontEnd {
         let feed = Arc::clone(writer.feed());
         let compactor = compactor::run(self.storage.clone(), feed.published(), done);
         let compactor = tokio::spawn(compactor);
+        let collector =
+            compactor::collect_garbage(self.storage.clone(), self.options.prefix.clone());
+        let collector = tokio::spawn(collector);
         self.changed.send_replace(Holder::Own(Arc::new(Term { term, queue, feed, compacted })));
         writer.run(queued, candidate, stop).await;
         self.changed.send_replace(Holder::Unknown);
         compactor.abort();
+        collector.abort();
     }
 
     /// The address of the server that writes, if it is another one; an error if there is none.

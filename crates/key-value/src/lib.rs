@@ -10,7 +10,7 @@
 mod memory;
 mod tikv;
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send +
 /// 1. *Order*: a new timestamp is larger than every earlier one, and than those of all batches
 ///    whose commit was answered before.
 /// 2. *Snapshots*: reads at a timestamp see all batches that were committed up to it, whole, and
-///    nothing else. Reading again returns the same, for at least ten minutes.
+///    nothing else. Reading again returns the same, for at least ten minutes, or else fails.
 /// 3. *Conditions*: a batch is written only if none of its keys was written after the timestamp
 ///    that the batch was prepared at. Otherwise it fails with [`Error::Conflict`].
 /// 4. *Atomicity*: a batch is written as a whole or not at all, also if its writer dies.
@@ -52,6 +52,12 @@ pub trait KeyValue: Send + Sync + 'static {
     /// reads see it. Each timestamp may be used for one batch. A key may occur once, and values are
     /// not empty.
     fn commit(&self, prepared: Timestamp, writes: Vec<Write>) -> Pending<'_, Timestamp>;
+
+    /// Lets the engine remove versions that no snapshot needs any more, if it does not by itself.
+    /// All keys of the caller begin with `prefix`. One client calls this regularly.
+    fn collect_garbage(&self, _prefix: Bytes) -> Pending<'_, ()> {
+        Box::pin(ready(Ok(())))
+    }
 }
 
 /// A page of a range.
@@ -88,6 +94,9 @@ pub enum Error {
     /// The engine did not answer in time. Nothing was written, and nothing will be.
     #[error("the storage cluster does not answer: {reason}")]
     Unavailable { reason: Arc<str> },
+    /// The engine is configured in a way that this client cannot use. Nothing was written.
+    #[error("{reason}")]
+    Unsupported { reason: &'static str },
     /// The batch may be written. Its first key, read at a new timestamp, shows whether it is.
     #[error("it is unknown whether the batch was written: {reason}")]
     Unknown { reason: Arc<str> },

@@ -17,22 +17,22 @@ type Engine = Arc<dyn KeyValue>;
 /// Declares the tests for each engine. The second value of an entry lives as long as its engine.
 macro_rules! on_every_engine {
     ($($test:ident,)*) => {
-        on_every_engine! { @memory || Some((Memory::default(), ())), $($test,)* }
+        on_every_engine! { @memory || (Memory::default(), ()), $($test,)* }
         on_every_engine! { @tikv || {
-            let cluster = StandIn::start()?;
-            Some((cluster.client(Duration::from_secs(10)), cluster))
-        }, $($test,)* }
+            let cluster = StandIn::start();
+            (cluster.client(Duration::from_secs(10)), cluster)
+        }, $(#[ignore = "needs the stand-in for TiKV"] $test,)* }
     };
-    (@$name:ident $open:expr, $($test:ident,)*) => {
+    (@$name:ident $open:expr, $($(#[$attribute:meta])* $test:ident,)*) => {
         mod $name {
             use super::*;
 
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            $(#[$attribute])*
             async fn $test() {
                 let open = $open;
-                if let Some((engine, _system)) = open() {
-                    super::$test(Arc::new(engine)).await;
-                }
+                let (engine, _system) = open();
+                super::$test(Arc::new(engine)).await;
             })*
         }
     };

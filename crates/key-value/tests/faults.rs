@@ -3,14 +3,15 @@
 
 mod support;
 
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_key_value::{Error, KeyValue, Scan, Tikv, Timestamp, Write};
+use decube_key_value::{Error, KeyValue, Scan, Tikv, TikvOptions, Timestamp, Write};
 use tokio::time::Instant;
 
-use self::support::StandIn;
+use self::support::{StandIn, hex};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -28,13 +29,10 @@ async fn read(engine: &Tikv, key: &str) -> Option<Bytes> {
     engine.get(vec![key.to_owned().into()], at).await.unwrap().remove(0)
 }
 
-fn hex(key: &str) -> String {
-    key.bytes().fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
-}
-
 #[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
 async fn keys_are_found_after_regions_split_and_change_their_leaders() {
-    let Some(cluster) = StandIn::start() else { return };
+    let cluster = StandIn::start();
     let engine = cluster.client(TIMEOUT);
     let keys: Vec<_> = (0..100).map(|at| format!("key{at:02}")).collect();
     for round in 0..10 {
@@ -57,8 +55,9 @@ async fn keys_are_found_after_regions_split_and_change_their_leaders() {
 }
 
 #[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
 async fn lost_answers_and_refused_calls_are_repeated() {
-    let Some(cluster) = StandIn::start() else { return };
+    let cluster = StandIn::start();
     let engine = cluster.client(TIMEOUT);
     write(&engine, "a", "0").await.unwrap();
     let methods = ["Prewrite", "Commit", "BatchGet", "Tso", "GetRegion", "GetMembers"];
@@ -74,8 +73,9 @@ async fn lost_answers_and_refused_calls_are_repeated() {
 }
 
 #[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
 async fn a_commit_without_any_answer_is_unknown_and_a_later_read_decides() {
-    let Some(cluster) = StandIn::start() else { return };
+    let cluster = StandIn::start();
     write(&cluster.client(TIMEOUT), "a", "0").await.unwrap();
     for (fault, expected) in [("lose", "lose"), ("refuse", "lose")] {
         cluster.control(&format!("{fault} Commit 1000"));
@@ -89,8 +89,9 @@ async fn a_commit_without_any_answer_is_unknown_and_a_later_read_decides() {
 }
 
 #[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
 async fn a_writer_that_was_overtaken_cannot_commit() {
-    let Some(cluster) = StandIn::start() else { return };
+    let cluster = StandIn::start();
     let (slow, other) = (Arc::new(cluster.client(TIMEOUT)), cluster.client(TIMEOUT));
     write(&other, "a", "0").await.unwrap();
     // Longer than its lock is valid.
@@ -114,8 +115,9 @@ async fn a_writer_that_was_overtaken_cannot_commit() {
 }
 
 #[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
 async fn a_cluster_that_does_not_answer_is_reported_in_time() {
-    let Some(cluster) = StandIn::start() else { return };
+    let cluster = StandIn::start();
     let engine = cluster.client(Duration::from_secs(1));
     write(&engine, "a", "0").await.unwrap();
     for store in 0..3 {
@@ -131,4 +133,30 @@ async fn a_cluster_that_does_not_answer_is_reported_in_time() {
     }
     write(&cluster.client(TIMEOUT), "a", "2").await.unwrap();
     assert_eq!(read(&engine, "a").await.unwrap(), "2");
+}
+
+/// The first member used up the time limit of each attempt, so the second one was never asked.
+#[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
+async fn a_silent_placement_driver_does_not_hide_the_others() {
+    let cluster = StandIn::start();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints = vec![silent.local_addr().unwrap().to_string(), cluster.address.clone()];
+    let engine = Tikv::new(TikvOptions { endpoints, tls: None, timeout: TIMEOUT });
+    write(&engine, "a", "0").await.unwrap();
+}
+
+/// Its locks had expired when they were written, so any reader rolled the batch back.
+#[tokio::test]
+#[ignore = "needs the stand-in for TiKV"]
+async fn a_batch_that_took_long_to_prepare_is_not_undone() {
+    let cluster = StandIn::start();
+    let (writer, reader) = (cluster.client(TIMEOUT), cluster.client(TIMEOUT));
+    let prepared = writer.timestamp().await.unwrap();
+    cluster.control("advance 60000");
+    writer.timestamp().await.unwrap();
+    cluster.control("delay Commit 1 500");
+    let commit = tokio::spawn(async move { writer.commit(prepared, vec![put("a", "0")]).await });
+    while read(&reader, "a").await.is_none() && !commit.is_finished() {}
+    commit.await.unwrap().unwrap();
 }

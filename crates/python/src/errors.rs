@@ -278,6 +278,9 @@ pub(crate) fn no_front_end(error: &FrontEndError) -> PyErr {
     match error {
         FrontEndError::Threads(source) => io_failed(&error.to_string(), source, Vec::new()),
         FrontEndError::Tls(_) => bad_argument("store.cert_file", error.to_string()),
+        FrontEndError::Cluster(decube_etcd_api::front_end::Error::Unsupported { .. }) => {
+            bad_argument("store.endpoints", error.to_string())
+        }
         FrontEndError::Cluster(_) => raise("unreachable", error.to_string(), Vec::new()),
         FrontEndError::Serve(error) => not_served(error),
     }

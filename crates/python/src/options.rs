@@ -84,9 +84,7 @@ pub(crate) struct ListenerOptions {
     jwt: Option<JwtFiles>,
     bcrypt_cost: u32,
     tls: Option<TlsOptions>,
-    #[pyo3(default)]
     is_guarded: Option<bool>,
-    #[pyo3(default)]
     owner: Option<OwnerFile>,
 }
 

@@ -53,7 +53,8 @@ class TikvPort(EtcdListener):
         """Connect to the cluster and serve the port.
 
         Raises `Unavailable` (`reason` `unreachable`: the cluster; `address_in_use`), `Denied` if
-        the address cannot be used, and `Invalid` for unusable certificates.
+        the address cannot be used, and `Invalid` for unusable certificates or a cluster with
+        another API version.
         """
         try:
             native = await asyncio.to_thread(_native.FrontEnd.open, options, listener)

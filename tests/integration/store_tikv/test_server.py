@@ -12,6 +12,7 @@ from tests.support.cli import InnerCli
 from tests.support.migration import contents, fill
 from tests.support.stores import embedded, remote, serving
 from tests.support.tikv import TikvNode, TikvStandIn
+from tests.support.waiting import wait_until
 from tools.migration_command import Migrating
 
 from decube.access.state import KEY as STATE_KEY
@@ -96,6 +97,26 @@ async def test_a_migration_of_users_is_refused_before_the_copy(
 def test_a_feature_without_support_is_named(server: TikvNode) -> None:
     with pytest.raises(RefusedError, match="UserAdd is not available"):
         call(f"http://{server.etcd_address}", "auth/user/add", {"name": "ada", "password": "x"})
+
+
+def test_the_writer_advances_the_safe_point_although_a_placement_driver_is_silent(
+    tmp_path: Path,
+) -> None:
+    """A silent first endpoint prevented the start, and nothing collected old versions."""
+    with socket.create_server(("127.0.0.1", 0)) as silent, TikvStandIn() as cluster:
+        endpoints = "{}:{},{}".format(*silent.getsockname(), cluster.address)
+        with TikvNode(tmp_path, endpoints) as node:
+            node.ensure_started()
+            wait_until(lambda: cluster.control("safe-point") != "0", "a safe point")
+
+
+def test_a_cluster_with_api_version_2_is_named(tmp_path: Path) -> None:
+    """It was reported as unreachable."""
+    with TikvStandIn() as cluster, TikvNode(tmp_path, cluster.address) as node:
+        cluster.control("api-version 2")
+        node.start()
+        assert node.running.wait(60) not in (0, ExitCode.STORE_UNREACHABLE), node.last_output()
+        assert "storage.api-version = 1" in node.last_output()
 
 
 def test_a_cluster_that_does_not_answer_is_named(tmp_path: Path) -> None:

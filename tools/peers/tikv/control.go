@@ -2,9 +2,11 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"encoding/hex"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -24,6 +26,11 @@ import (
 //	clear                forgets the remaining faults
 //	journal FILE         writes all batches to a file; needs the option -journal
 //	regions              returns the number of regions
+//	locks                returns the number of locks
+//	safe-point           returns the safe point of the garbage collection
+//	hold TIMESTAMP       keeps the safe point from passing a timestamp, as a backup does
+//	advance MS           advances the clock of the timestamps
+//	api-version 2        rejects reads like a cluster with that version
 func (s *standIn) control(input io.Reader, output io.Writer) {
 	lines := bufio.NewScanner(input)
 	for lines.Scan() {
@@ -46,6 +53,17 @@ func (s *standIn) execute(words []string) (string, error) {
 		return "ok", nil
 	case name == "regions" && len(arguments) == 0:
 		return strconv.Itoa(len(s.cluster.GetAllRegions())), nil
+	case name == "locks" && len(arguments) == 0:
+		locks, err := s.client.MvccStore.ScanLock(nil, nil, math.MaxUint64)
+		return strconv.Itoa(len(locks)), err
+	case name == "safe-point" && len(arguments) == 0:
+		current, err := s.driver.UpdateGCSafePoint(context.Background(), 0)
+		return strconv.FormatUint(current, 10), err
+	case (name == "hold" || name == "advance") && len(arguments) == 1:
+		return s.changeTime(name, arguments[0])
+	case name == "api-version" && len(arguments) == 1:
+		s.isVersion2.Store(arguments[0] == "2")
+		return "ok", nil
 	case (name == "split" || name == "move") && len(arguments) == 1:
 		return s.change(name, arguments[0])
 	case (name == "stop" || name == "start") && len(arguments) == 1:
@@ -74,6 +92,19 @@ func (s *standIn) change(name string, text string) (string, error) {
 	}
 	s.cluster.ChangeLeader(region.Id, following(region.Peers, leader).Id)
 	return "ok", nil
+}
+
+func (s *standIn) changeTime(name string, text string) (string, error) {
+	number, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return "", err
+	}
+	if name == "advance" {
+		s.aheadMs.Add(number)
+		return "ok", nil
+	}
+	_, err = s.driver.UpdateServiceGCSafePoint(context.Background(), "backup", 3600, uint64(number))
+	return "ok", err
 }
 
 func following(peers []*metapb.Peer, leader *metapb.Peer) *metapb.Peer {

@@ -65,6 +65,7 @@ func (d *placementDriver) Tso(stream pdpb.PD_TsoServer) error {
 				return err
 			}
 		}
+		timestamp.Physical += d.aheadMs.Load()
 		reply := &pdpb.TsoResponse{Header: header(), Count: request.Count, Timestamp: timestamp}
 		if err := stream.Send(reply); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
@@ -32,6 +33,10 @@ type standIn struct {
 	networks []*network
 	// journal is nil unless it is requested.
 	journal *journal
+	// aheadMs is added to the time in all timestamps.
+	aheadMs atomic.Int64
+	// isVersion2 rejects reads like a cluster with storage.api-version = 2.
+	isVersion2 atomic.Bool
 }
 
 func main() {

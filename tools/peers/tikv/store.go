@@ -73,6 +73,11 @@ func (s *store) KvGet(ctx context.Context, r *kvrpcpb.GetRequest) (*kvrpcpb.GetR
 func (s *store) KvBatchGet(
 	ctx context.Context, r *kvrpcpb.BatchGetRequest,
 ) (*kvrpcpb.BatchGetResponse, error) {
+	if s.isVersion2.Load() {
+		abort := fmt.Sprintf(
+			"Error(InvalidKeyMode { cmd: batch_get, storage_api_version: V2, key: \"%X\" })", r.Keys[0])
+		return &kvrpcpb.BatchGetResponse{Error: &kvrpcpb.KeyError{Abort: abort}}, nil
+	}
 	return call[kvrpcpb.BatchGetResponse](ctx, s, "BatchGet", tikvrpc.CmdBatchGet, r)
 }
 

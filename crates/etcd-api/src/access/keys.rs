@@ -1,4 +1,4 @@
-//! The keys of DeCube's own data, and which of them stay open on a guarded store.
+//! The keys of the server's own data, and which of them stay open on a guarded store.
 
 /// Begins the keys of all objects.
 pub(super) const ROOT: &[u8] = b"/decube/";

@@ -46,7 +46,7 @@ pub(crate) trait Reach: Clone {
 
     /// Whether it can put or delete a key.
     fn writes(&self) -> bool {
-        self.any(|access| access.is_write())
+        self.any(|access| !matches!(access, KeyAccess::Read(_)))
     }
 
     /// Whether it can read, write or compare a key below [`ROOT`].

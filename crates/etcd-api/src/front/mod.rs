@@ -214,6 +214,9 @@ fn refusal(error: &Error) -> Status {
             tracing::warn!(%reason, "a request fails");
             Status::unavailable(format!("etcdserver: {reason}"))
         }
+        Error::Unsupported { reason } => {
+            Status::failed_precondition(format!("etcdserver: the storage cluster: {reason}"))
+        }
         Error::Unknown { reason } => {
             tracing::warn!(%reason, "the outcome of a request is unknown");
             status::connection_lost()

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Tikv;
 use super::attempts::Attempts;
 use super::locks::{is_conflict, sort_errors, unexpected};
 use super::regions::{Located, Refusal};
-use super::timestamps::milliseconds;
 use super::wire::tikvpb::{
     BatchRollbackRequest, CommitRequest, Mutation, PrewriteRequest, PrewriteResponse,
 };
+use super::{SNAPSHOT_AGE_MAX_MS, Tikv};
 use crate::{Error, Timestamp, Write};
 
 /// The time after which others may undo a batch whose writer is silent, without the time for its
@@ -78,15 +77,16 @@ impl Tikv {
         extra_ms: u64,
         mut attempts: Attempts,
     ) -> Result<Timestamp, Error> {
-        let mut lock_ttl = LOCK_TTL_MS + extra_ms;
         if extra_ms > LONG_MS {
-            // The time of a lock counts from before the batch was prepared.
-            let now = self.timestamps.next(&mut attempts).await?;
-            lock_ttl += milliseconds(now.0).saturating_sub(milliseconds(prepared.0));
-            self.lock(prepared, primary, writes.split_off(1), lock_ttl, &mut attempts).await?;
+            self.lock(prepared, primary, writes.split_off(1), extra_ms, &mut attempts).await?;
         }
-        self.lock(prepared, primary, writes, lock_ttl, &mut attempts).await?;
-        self.timestamps.next(&mut attempts).await
+        self.lock(prepared, primary, writes, extra_ms, &mut attempts).await?;
+        let committed = self.timestamps.next(&mut attempts).await?;
+        // The safe point may have passed its timestamp, and with it the versions that conflict.
+        if self.timestamps.age_ms(prepared) > SNAPSHOT_AGE_MAX_MS {
+            return Err(Error::Conflict);
+        }
+        Ok(committed)
     }
 
     async fn lock(
@@ -94,10 +94,12 @@ impl Tikv {
         prepared: Timestamp,
         primary: &Bytes,
         writes: Vec<Write>,
-        lock_ttl: u64,
+        extra_ms: u64,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
         loop {
+            // The time of a lock counts from the timestamp at which its batch was prepared.
+            let lock_ttl = self.timestamps.age_ms(prepared) + LOCK_TTL_MS + extra_ms;
             let request = |writes: &[Write]| PrewriteRequest {
                 mutations: writes.iter().map(mutation).collect(),
                 primary_lock: primary.clone(),

@@ -1,11 +1,12 @@
 //! The client of the placement driver.
 //!
 //! Only the leader of its members answers. It is found on the first call, and again after a failed
-//! one.
+//! one. All members are asked at once, so that a silent one delays nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::select_ok;
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::Status;
@@ -15,13 +16,16 @@ use super::attempts::Attempts;
 use super::channels::{self, Channels};
 use super::wire::metapb::Peer;
 use super::wire::pdpb;
-use crate::Error;
+use crate::{Error, Timestamp};
 
 /// Time limit of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state of a removed store.
 const REMOVED: i32 = 2;
+
+/// The service that a placement driver takes for the garbage collector. Its safe point never expires.
+const COLLECTOR: &str = "gc_worker";
 
 pub(super) struct Driver {
     endpoints: Vec<String>,
@@ -82,6 +86,39 @@ impl Driver {
         Ok(store.address)
     }
 
+    /// Announces the next safe point. Returns the oldest timestamp that any service still needs.
+    pub(super) async fn announce_safe_point(
+        &self,
+        wanted: Timestamp,
+        attempts: &mut Attempts,
+    ) -> Result<Timestamp, Error> {
+        let request = |leader: &Leader| pdpb::ServiceSafePointRequest {
+            header: Some(leader.header()),
+            service_id: COLLECTOR.into(),
+            ttl_s: i64::MAX,
+            safe_point: wanted.0,
+        };
+        let reply: pdpb::ServiceSafePointResponse =
+            self.call("/pdpb.PD/UpdateServiceGCSafePoint", request, attempts).await?;
+        check(reply.header.as_ref())?;
+        Ok(Timestamp(reply.min_safe_point))
+    }
+
+    /// Lets the stores remove old versions. No lock may be as old as the safe point.
+    pub(super) async fn advance_safe_point(
+        &self,
+        safe_point: Timestamp,
+        attempts: &mut Attempts,
+    ) -> Result<(), Error> {
+        let request = |leader: &Leader| pdpb::SafePointRequest {
+            header: Some(leader.header()),
+            safe_point: safe_point.0,
+        };
+        let reply: pdpb::SafePointResponse =
+            self.call("/pdpb.PD/UpdateGCSafePoint", request, attempts).await?;
+        check(reply.header.as_ref())
+    }
+
     /// Calls the leader until it answers.
     async fn call<Request: Message + 'static, Reply: Message + Default + 'static>(
         &self,
@@ -112,17 +149,13 @@ impl Driver {
         if let Some(leader) = self.leader.lock().clone() {
             return Ok(leader);
         }
-        let mut failure = Status::unavailable("no placement driver is configured");
-        for endpoint in &self.endpoints {
-            match self.ask(endpoint).await {
-                Ok(leader) => {
-                    *self.leader.lock() = Some(leader.clone());
-                    return Ok(leader);
-                }
-                Err(status) => failure = status,
-            }
+        if self.endpoints.is_empty() {
+            return Err(Status::unavailable("no placement driver is configured"));
         }
-        Err(failure)
+        let questions = self.endpoints.iter().map(|endpoint| Box::pin(self.ask(endpoint)));
+        let (leader, _slower) = select_ok(questions.collect::<Vec<_>>()).await?;
+        *self.leader.lock() = Some(leader.clone());
+        Ok(leader)
     }
 
     /// Asks one member for the leader.

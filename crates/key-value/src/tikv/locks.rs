@@ -12,7 +12,21 @@ use super::attempts::Attempts;
 use super::regions::Refusal;
 use super::timestamps::milliseconds;
 use super::wire::tikvpb::{CheckTxnStatusRequest, KeyError, Lock, ResolveLockRequest};
-use crate::Error;
+use crate::{Error, Timestamp};
+
+/// Parts of a store's error by which its API version is known, and what to do. No call returns it.
+const UNSUPPORTED: [(&[&str], &str); 2] = [
+    (
+        &["InvalidKeyMode", "InvalidKeyRangeMode", "Key mode mismatched"],
+        "it uses TiKV's API version 2, which DeCube does not support: use a cluster with \
+         storage.api-version = 1",
+    ),
+    (
+        &["ApiVersionNotMatched", "Api version in request does not match"],
+        "its API version accepts no transactions of DeCube: use a cluster with \
+         storage.api-version = 1 and storage.enable-ttl = false",
+    ),
+];
 
 impl Tikv {
     /// Removes the locks in errors, or waits a moment for their writers.
@@ -21,16 +35,30 @@ impl Tikv {
         locks: Vec<Lock>,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
+        match self.resolve_ended(locks, attempts).await? {
+            Some(_open) => attempts.pause("another transaction has locked a key").await,
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the locks of transactions that have ended. Returns the start of the oldest other one.
+    pub(super) async fn resolve_ended(
+        &self,
+        locks: Vec<Lock>,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Timestamp>, Error> {
         let mut transactions = BTreeMap::new();
         for lock in locks {
             let key = lock.key.clone();
             transactions.entry(lock.lock_version).or_insert((lock, Vec::new())).1.push(key);
         }
-        let mut is_open = false;
-        for (lock, keys) in transactions.into_values() {
-            is_open |= !self.resolve_one(lock, keys, attempts).await?;
+        let mut oldest_open = None;
+        for (start, (lock, keys)) in transactions {
+            if !self.resolve_one(lock, keys, attempts).await? {
+                oldest_open.get_or_insert(Timestamp(start));
+            }
         }
-        if is_open { attempts.pause("another transaction has locked a key").await } else { Ok(()) }
+        Ok(oldest_open)
     }
 
     /// Returns whether the transaction of a lock has ended. Then the regions of these keys have none
@@ -64,8 +92,8 @@ impl Tikv {
             commit_version: status.commit_version,
             ..ResolveLockRequest::default()
         };
-        self.regions.send_all(keys, resolve, attempts).await?;
-        Ok(true)
+        let replies = self.regions.send_all(keys, resolve, attempts).await?;
+        Ok(replies.iter().all(|reply| reply.error.is_none()))
     }
 }
 
@@ -91,6 +119,10 @@ pub(super) fn is_conflict(error: &KeyError) -> bool {
 
 /// An error of a store that is not about a lock.
 pub(super) fn unexpected(error: &KeyError) -> Error {
+    let is_about = |texts: &[&str]| texts.iter().any(|text| error.abort.contains(text));
+    if let Some((_, reason)) = UNSUPPORTED.into_iter().find(|(texts, _)| is_about(texts)) {
+        return Error::Unsupported { reason };
+    }
     let reason = if error.abort.is_empty() { format!("{error:?}") } else { error.abort.clone() };
     Error::Unavailable { reason: reason.into() }
 }

@@ -1,14 +1,15 @@
 //! A TiKV cluster, over its own protocol.
 //!
 //! `driver` finds regions and stores, `timestamps` fetches timestamps, `regions` sends requests to
-//! the right stores. On these, `reads`, `commit` and `locks` are the transactions. Every operation
-//! repeats its calls until its time limit.
+//! the right stores. On these, `reads`, `commit` and `locks` are the transactions. `garbage`
+//! advances the safe point. Every operation repeats its calls until its time limit.
 
 mod attempts;
 mod channels;
 mod commit;
 mod driver;
 mod encoding;
+mod garbage;
 mod locks;
 mod reads;
 mod regions;
@@ -16,6 +17,7 @@ mod timestamps;
 mod wire;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +29,9 @@ use self::driver::Driver;
 use self::regions::Regions;
 use self::timestamps::Timestamps;
 use crate::{Error, KeyValue, Pending, Scan, Timestamp, Write};
+
+/// Reads and batches at an older timestamp fail, because their versions may be removed.
+const SNAPSHOT_AGE_MAX_MS: u64 = 10 * 60 * 1000;
 
 /// How to reach a cluster.
 #[derive(Clone)]
@@ -41,9 +46,12 @@ pub struct TikvOptions {
 
 /// A client of a cluster.
 pub struct Tikv {
+    driver: Arc<Driver>,
     regions: Regions,
     timestamps: Timestamps,
     timeout: Duration,
+    /// Whether keys of other programs were found, and reported.
+    is_shared: AtomicBool,
 }
 
 impl Tikv {
@@ -55,7 +63,8 @@ impl Tikv {
         let channels = Arc::new(Channels::new(tls));
         let driver = Arc::new(Driver::new(endpoints, Arc::clone(&channels)));
         let timestamps = Timestamps::start(Arc::clone(&driver));
-        Self { regions: Regions::new(driver, channels), timestamps, timeout }
+        let regions = Regions::new(Arc::clone(&driver), channels);
+        Self { driver, regions, timestamps, timeout, is_shared: AtomicBool::new(false) }
     }
 
     fn attempts(&self) -> Attempts {
@@ -82,5 +91,9 @@ impl KeyValue for Tikv {
 
     fn commit(&self, prepared: Timestamp, writes: Vec<Write>) -> Pending<'_, Timestamp> {
         Box::pin(self.write(prepared, writes))
+    }
+
+    fn collect_garbage(&self, prefix: Bytes) -> Pending<'_, ()> {
+        Box::pin(self.collect(prefix))
     }
 }

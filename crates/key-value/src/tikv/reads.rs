@@ -4,11 +4,10 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::Tikv;
 use super::attempts::Attempts;
 use super::locks::{sort_errors, unexpected};
-use super::regions::Refusal;
 use super::wire::tikvpb::{BatchGetRequest, Pair, ScanRequest};
+use super::{SNAPSHOT_AGE_MAX_MS, Tikv};
 use crate::{Error, Scan, Timestamp};
 
 impl Tikv {
@@ -37,6 +36,7 @@ impl Tikv {
                 }
             }
             if errors.is_empty() {
+                self.check_age(at)?;
                 return Ok(keys.iter().map(|key| values.get(key).cloned()).collect());
             }
             self.settle(errors, &mut attempts).await?;
@@ -56,25 +56,16 @@ impl Tikv {
             if wanted == 0 {
                 break;
             }
-            let region = self.regions.find(&start, &mut attempts).await?;
-            let region_end = region.end();
-            let is_last = region_end.is_empty() || (!end.is_empty() && end <= region_end);
-            let request = ScanRequest {
-                start_key: start.clone(),
-                end_key: if is_last { end.clone() } else { region_end.clone() },
+            let request = |start_key, end_key| ScanRequest {
+                start_key,
+                end_key,
                 limit: wanted,
                 version: at.0,
                 key_only: keys_only,
                 ..ScanRequest::default()
             };
-            let reply = match self.regions.send(&region, request, &attempts).await {
-                Ok(reply) => reply,
-                Err(refusal @ Refusal::TooLarge) => return Err(refusal.into()),
-                Err(refusal) => {
-                    attempts.pause(refusal).await?;
-                    continue;
-                }
-            };
+            let (reply, rest) =
+                self.regions.send_first(&start, &end, request, &mut attempts).await?;
             let in_pairs = reply.pairs.iter().filter_map(|pair| pair.error.clone());
             let errors: Vec<_> = reply.error.into_iter().chain(in_pairs).collect();
             if !errors.is_empty() {
@@ -85,12 +76,19 @@ impl Tikv {
                 // Some stores return the values anyway.
                 (key, if keys_only { Bytes::new() } else { value })
             }));
-            if is_last {
-                break;
-            }
-            start = region_end;
+            let Some(rest) = rest else { break };
+            start = rest;
         }
+        self.check_age(at)?;
         Ok(found)
+    }
+
+    /// Rejects a finished read that the safe point may have passed: stores do not report that.
+    fn check_age(&self, at: Timestamp) -> Result<(), Error> {
+        if self.timestamps.age_ms(at) > SNAPSHOT_AGE_MAX_MS {
+            return Err(Error::Unavailable { reason: "a read took over ten minutes".into() });
+        }
+        Ok(())
     }
 
     /// Resolves locks that prevent a read.

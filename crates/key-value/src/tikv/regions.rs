@@ -190,6 +190,28 @@ impl Regions {
         }
     }
 
+    /// Sends a request for the part of a range in its first region, until it is answered. Also
+    /// returns where the rest of the range starts, if there is any. An empty `end` is infinite.
+    pub(super) async fn send_first<Request: ToRegion>(
+        &self,
+        start: &Bytes,
+        end: &Bytes,
+        request: impl Fn(Bytes, Bytes) -> Request,
+        attempts: &mut Attempts,
+    ) -> Result<(Request::Reply, Option<Bytes>), Error> {
+        loop {
+            let region = self.find(start, attempts).await?;
+            let rest = Some(region.end())
+                .filter(|rest| !rest.is_empty() && (end.is_empty() || rest < end));
+            let part = request(start.clone(), rest.clone().unwrap_or_else(|| end.clone()));
+            match self.send(&region, part, attempts).await {
+                Ok(reply) => return Ok((reply, rest)),
+                Err(Refusal::TooLarge) => return Err(Error::TooLarge),
+                Err(refusal) => attempts.pause(refusal).await?,
+            }
+        }
+    }
+
     /// Sends the items to their regions, at the same time, until all are answered.
     pub(super) async fn send_all<Item: Located, Request: ToRegion>(
         &self,

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
@@ -29,23 +30,38 @@ const LOGICAL_BITS: u32 = 18;
 type Waiting = oneshot::Sender<Result<Timestamp, String>>;
 
 /// The queue of the task that fetches timestamps. The task ends with it.
-pub(super) struct Timestamps(mpsc::Sender<Waiting>);
+pub(super) struct Timestamps {
+    queue: mpsc::Sender<Waiting>,
+    /// The newest timestamp, and when it arrived.
+    newest: Mutex<(Timestamp, Instant)>,
+}
 
 impl Timestamps {
     pub(super) fn start(driver: Arc<Driver>) -> Self {
-        let (sender, waiting) = mpsc::channel(WAITING_MAX);
+        let (queue, waiting) = mpsc::channel(WAITING_MAX);
         tokio::spawn(serve(driver, waiting));
-        Self(sender)
+        Self { queue, newest: Mutex::new((Timestamp(0), Instant::now())) }
+    }
+
+    /// Estimates the age of a timestamp, without a call and without this machine's wall clock.
+    pub(super) fn age_ms(&self, timestamp: Timestamp) -> u64 {
+        let (newest, arrived) = *self.newest.lock();
+        let elapsed_ms = u64::try_from(arrived.elapsed().as_millis()).unwrap_or(u64::MAX);
+        milliseconds(newest.0).saturating_add(elapsed_ms).saturating_sub(milliseconds(timestamp.0))
     }
 
     pub(super) async fn next(&self, attempts: &mut Attempts) -> Result<Timestamp, Error> {
         loop {
             let (answer, answered) = oneshot::channel();
             // Both fail only if the runtime ends.
-            let queued = self.0.send(answer).await.is_ok();
+            let queued = self.queue.send(answer).await.is_ok();
             let answer = if queued { answered.await.ok() } else { None };
             match answer {
-                Some(Ok(timestamp)) => return Ok(timestamp),
+                Some(Ok(timestamp)) => {
+                    let mut newest = self.newest.lock();
+                    *newest = (*newest).max((timestamp, Instant::now()));
+                    return Ok(timestamp);
+                }
                 Some(Err(reason)) => attempts.pause(reason).await?,
                 None => return Err(Error::Unavailable { reason: "the server stops".into() }),
             }
@@ -117,6 +133,11 @@ async fn open(driver: &Driver, count: u32) -> Result<Stream, Status> {
     let request = Request::new(ReceiverStream::new(receiver));
     let answers = client.streaming(request, path, ProstCodec::default()).await?.into_inner();
     Ok(Stream { leader, requests, answers })
+}
+
+/// The timestamp this long before another one.
+pub(super) fn earlier(timestamp: Timestamp, by_ms: u64) -> Timestamp {
+    Timestamp(timestamp.0.saturating_sub(by_ms << LOGICAL_BITS))
 }
 
 /// Milliseconds of a timestamp.

@@ -57,6 +57,7 @@ requests! {
     KvPrewrite: PrewriteRequest -> PrewriteResponse,
     KvCommit: CommitRequest -> CommitResponse,
     KvCheckTxnStatus: CheckTxnStatusRequest -> CheckTxnStatusResponse,
+    KvScanLock: ScanLockRequest -> ScanLockResponse,
     KvResolveLock: ResolveLockRequest -> ResolveLockResponse,
     KvBatchRollback: BatchRollbackRequest -> BatchRollbackResponse,
 }

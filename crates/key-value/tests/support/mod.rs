@@ -1,4 +1,7 @@
 //! Starts the stand-in for a TiKV cluster, `tools/peers/tikv`.
+//!
+//! Tests that need it are ignored by default, because it needs Go. `make rust-test` runs them.
+#![allow(dead_code, reason = "each test program uses a part")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -10,19 +13,18 @@ use decube_key_value::{Tikv, TikvOptions};
 
 /// A running stand-in. It ends with its standard input.
 pub(crate) struct StandIn {
-    address: String,
+    pub(crate) address: String,
     control: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
     program: Mutex<Child>,
 }
 
 impl StandIn {
-    /// Starts one; `None` if it is not built.
-    pub(crate) fn start() -> Option<Self> {
+    pub(crate) fn start() -> Self {
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/peers/bin/tikv");
-        if !program.exists() {
-            eprintln!("skipped: the stand-in for TiKV needs Go, then `make peers`");
-            return None;
-        }
+        assert!(
+            program.exists(),
+            "the stand-in for TiKV is missing: install Go, then `make peers`"
+        );
         let mut program = Command::new(program)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -34,7 +36,7 @@ impl StandIn {
         let mut address = String::new();
         output.read_line(&mut address).expect("it prints its address");
         let address = address.trim().to_owned();
-        Some(Self { address, control: Mutex::new((input, output)), program: Mutex::new(program) })
+        Self { address, control: Mutex::new((input, output)), program: Mutex::new(program) }
     }
 
     /// A client with this time limit for each operation.
@@ -43,7 +45,6 @@ impl StandIn {
     }
 
     /// Executes a command of the stand-in; see its `control.go`.
-    #[allow(dead_code, reason = "the contract needs no faults")]
     pub(crate) fn control(&self, command: &str) -> String {
         let (input, output) = &mut *self.control.lock().expect("no test panicked here");
         writeln!(input, "{command}").expect("it takes commands");
@@ -52,6 +53,11 @@ impl StandIn {
         assert!(!answer.starts_with("error") && !answer.is_empty(), "{command}: {answer}");
         answer.trim().to_owned()
     }
+}
+
+/// A key as the commands of the stand-in name it.
+pub(crate) fn hex(key: &str) -> String {
+    key.bytes().fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
 }
 
 impl Drop for StandIn {

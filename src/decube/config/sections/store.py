@@ -19,7 +19,7 @@ class StoreSettings(Section, frozen=True, kw_only=True):
         Meta(
             description="`embedded`: the engine in this process. `cluster`: an etcd cluster that "
             "DeCube runs on the machines of `node.peer_addresses`. `etcd`: an existing cluster. "
-            "`tikv`: an existing TiKV cluster."
+            "`tikv`: an existing TiKV cluster (experimental)."
         ),
     ] = "embedded"
     engine: Annotated[
