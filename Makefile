@@ -68,9 +68,13 @@ check: build ## format, lint, types, layers, licences, generated files, sizes
 
 test: rust-test python-test ## run everything that a change must pass
 
-# The tests of the storage cluster's client need the stand-in.
+# The tests of TiKV's client need the stand-in, so plain `cargo test` lists them as ignored. The one
+# other ignored test is for `make test-slow`.
 rust-test: $(VENV)/.synced peers
-	cargo test --workspace --locked
+	@test -x tools/peers/bin/tikv || { \
+	  echo "rust-test: go is not installed, so TiKV's client is not tested"; $(UNLESS_GATE); }
+	cargo test --workspace --locked -- --skip members_that_are_killed_often \
+	  $$(test -x tools/peers/bin/tikv && echo --include-ignored)
 
 # Tests often wait for their servers, so one more process than processors is faster. `make check`
 # runs tests/tidy.
