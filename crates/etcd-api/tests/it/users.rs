@@ -92,8 +92,8 @@ fn lock(
 async fn the_secrets_of_servers_do_not_replace_a_user() {
     for key in SECRET_KEYS {
         let served = serve_users().await;
-        served.put_directly(key, "known");
         enable(&served).await;
+        served.put_directly(key, "known");
         let mut read = Request::new(RangeRequest { key: owned("a"), ..Default::default() });
         let secret = MetadataValue::from_static("known");
         read.metadata_mut().insert("decube-server-secret", secret);
