@@ -25,6 +25,15 @@ os.environ.update(NO_METADATA)
 os.environ.pop("KUBECONFIG", None)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Leave the variants for etcd 3.6 to `make test-slow`, which alone builds that version."""
+    for item in items:
+        parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+        if any(value in ("3.6", "remote-etcd-3.6") for value in parameters if type(value) is str):
+            item.add_marker(pytest.mark.slow)
+
+
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[NodeProcess]:
     """Return `decube up`, which is not started yet."""

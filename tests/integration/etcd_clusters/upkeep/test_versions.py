@@ -47,6 +47,7 @@ def move(cluster: ManagedCluster, line: str) -> None:
     assert cluster.leader.count(f"{line}/") == written
 
 
+@pytest.mark.slow
 def test_a_cluster_is_upgraded_and_downgraded(tmp_path: Path) -> None:
     opt = install(tmp_path / "opt", "3.6", "3.7")
     with managed_cluster(tmp_path, etcd_version="3.6") as cluster:
@@ -111,6 +112,7 @@ def test_an_empty_machine_joins_during_a_downgrade(tmp_path: Path) -> None:
         cluster.wait_until_complete()
 
 
+@pytest.mark.slow
 def test_a_version_that_does_not_work_is_left_again(tmp_path: Path) -> None:
     opt = install(tmp_path / "opt", "3.6")
     broken = opt / "etcd-3.7"
