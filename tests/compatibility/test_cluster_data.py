@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from tests.support.orchestrator import Orchestrator
 
 RELEASED = Path(__file__).parent / "released" / "a9347073"
+# A restore raises versions, and controllers update the status as time passes.
+CHANGING_FIELDS = ("resource_version", "status", "managedFields")
 
 
 def unpack(directory: Path, engine: str) -> dict[str, Any]:
@@ -39,7 +41,7 @@ def unpack(directory: Path, engine: str) -> dict[str, Any]:
 def check(server: Orchestrator, written: dict[str, Any]) -> None:
     tokens = written["tokens"]
     found = state(server, tokens["ada"])
-    assert as_released(found, written["state"], "resource_version") == written["state"]
+    assert as_released(found, written["state"], *CHANGING_FIELDS) == written["state"]
     bob = ("--kubeconfig=/dev/null", f"--server=https://{server.kubernetes_address}")
     bob += (f"--certificate-authority={server.kubeconfig.with_name('ca.crt')}", "get", "-n", "shop")
     assert "web" in server.kubectl(f"--token={tokens['bob']}", *bob, "deployments")

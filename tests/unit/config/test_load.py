@@ -60,6 +60,7 @@ CHOSEN = {
 }
 # Lists with rules for their items.
 CHOSEN_LISTS = {
+    "orchestrator.certificate_names": ("A.example,*.b", ("a.example", "*.b")),
     "cluster.lost_secret": ("5f0c1d2e,keyring", ("5f0c1d2e", "keyring")),
     "node.peer_addresses": ("a:1, b:2", (Address("a", 1), Address("b", 2))),
     "api.rest.cors_origins": (
