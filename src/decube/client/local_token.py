@@ -67,13 +67,14 @@ def read_token(file: Path) -> str:
     return text if _TOKEN.fullmatch(text) else ""
 
 
-def ensure_token(file: Path, ids: Ids = _IDS) -> str:
-    """Return the token of a server. It is new if others could read the file. Raises `OSError`."""
+def ensure_token(data_directory: Path, ids: Ids = _IDS) -> tuple[Path, str]:
+    """Return a server's file and its token: a new one if others could read it. Raises `OSError`."""
+    file = data_directory.absolute() / FILE_NAME
     token = read_token(file)
     if not token or file.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
         token = ids.token()
         replace_file(file, f"{token}\n".encode())
-    return token
+    return file, token
 
 
 def local_token(client: RestClient, ids: Ids = _IDS) -> str:

@@ -14,7 +14,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.client.local_token import local_token
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.text_files import read_text
 
@@ -38,8 +37,15 @@ def with_token(client: RestClient, token_file: Path | None = None) -> RestClient
         client.token = checked(given, VARIABLE)
     else:
         client.token = _stored().get(client.address, "")
-        client.find_local_token = local_token
+        client.find_local_token = _local_token
     return client
+
+
+def _local_token(client: RestClient) -> str:
+    # Most commands never need these modules.
+    from decube.client.local_token import local_token  # noqa: PLC0415
+
+    return local_token(client)
 
 
 def is_given(token_file: Path | None = None) -> bool:

@@ -16,7 +16,7 @@ from decube.access.guarded_mode import GuardedMode, OwnerToken
 from decube.access.planted_tokens import mark_planted_tokens
 from decube.access.restores import KeptAccess
 from decube.access.web_sessions import WebSessions
-from decube.client.local_token import FILE_NAME, ensure_token
+from decube.client.local_token import ensure_token
 from decube.daemon.api.part import NodePart
 from decube.daemon.health_socket import HealthSocket
 from decube.daemon.keyring import open_keyring
@@ -117,7 +117,9 @@ async def open_application(
     kept = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
     await _open_access(access, facts, backend)
     keys = await open_keyring(facts, backend, data_directory)
-    mode = GuardedMode(access, store, backend.own, settings, _owner_token(data_directory))
+    mode = GuardedMode(
+        access, store, backend.own, settings, OwnerToken(*ensure_token(data_directory))
+    )
     recovery = await open_recovery(
         settings, backend, store, keys.keyring.kubernetes, data_directory
     )
@@ -282,11 +284,6 @@ async def _orchestrator(facts: NodeFacts, common: _Common) -> Orchestrator:
     if not is_trusted and not access.is_standby():
         await remove_planted_grants(store)
     return Orchestrator(facts, store, access, common.data_directory, common.keyring)
-
-
-def _owner_token(data_directory: Path) -> OwnerToken:
-    file = data_directory.absolute() / FILE_NAME
-    return OwnerToken(file, ensure_token(file))
 
 
 def _audit_log(wanted: AuditSettings, data_directory: Path, metrics: CollectorRegistry) -> AuditLog:

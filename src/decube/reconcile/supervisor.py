@@ -11,7 +11,7 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Final
 
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from decube.kit.errors import DecubeError, Invalid, NotLeader

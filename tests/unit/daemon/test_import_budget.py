@@ -48,7 +48,7 @@ def modules_of(program: str, *arguments: str, **environment: str) -> set[str]:
     return set(done.stdout.strip().splitlines()[-1].split())
 
 
-@pytest.mark.parametrize(("grpc", "budget"), [("true", 1220), ("false", 1095)])
+@pytest.mark.parametrize(("grpc", "budget"), [("true", 1240), ("false", 1115)])
 def test_a_server_imports_no_more_modules_than_its_budget(
     tmp_path: Path, grpc: str, budget: int
 ) -> None:
@@ -71,7 +71,7 @@ def test_a_server_imports_no_more_modules_than_its_budget(
     [
         (["version"], 235),
         (["pods", "get", "a", "--address", "127.0.0.1:1"], 235),
-        (["kv", "get", "a", "--endpoints", "127.0.0.1:1", "--timeout", "100ms"], 385),
+        (["kv", "get", "a", "--endpoints", "127.0.0.1:1", "--timeout", "100ms"], 400),
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )

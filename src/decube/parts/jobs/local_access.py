@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.guarded_mode import OwnerToken
 from decube.access.users import OWNER
-from decube.client.local_token import FILE_NAME, ensure_token
+from decube.client.local_token import ensure_token
 from decube.config.listening import wanted_addresses
 from decube.kit.errors import Denied, Unauthenticated
 from decube.serving.rest.access import set_user, user_of
@@ -54,8 +54,7 @@ class LocalAccess:
         """Read the token, or create one. Raises `OSError`."""
         self._guard = guard
         self._refusal = "" if settings.jobs.insecure else exposure_of(settings)
-        file = data_directory.absolute() / FILE_NAME
-        self._owner = OwnerToken(file, ensure_token(file))
+        self._owner = OwnerToken(*ensure_token(data_directory))
 
     def user_of(self, scope: Scope) -> User:
         """Return the user of a REST request. Raises `Unauthenticated` and `Denied`."""
