@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from decube.client.kubernetes.pods import delete_stopped, write_status
-from decube.kit.errors import Conflict, NotFound
+from decube.client.kubernetes.pods import PODS, delete_stopped, write_status
+from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
 from decube.parts.orchestrator.agent.events import Events
 from decube.parts.orchestrator.agent.runtime.hooks import Hooks
 from decube.parts.orchestrator.agent.runtime.images import ImageKeeper
@@ -169,6 +169,15 @@ class Node:
         except (NotFound, Conflict):
             return {**pod, "status": status}
         return written if shown is pod else {**pod, "status": written["status"]}
+
+    async def is_unreadable(self, pod: Object) -> bool:
+        """Return whether the server has a pod that it cannot read, and so leaves out of lists."""
+        metadata = pod["metadata"]
+        try:
+            await self._api.call("GET", PODS.path(metadata["namespace"], metadata["name"]))
+        except DecubeError as error:
+            return isinstance(error, Internal)
+        return False
 
     async def delete(self, pod: Object) -> None:
         """Remove a pod that has stopped from the API."""

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
 _OVER: Final = -1.0
 """The time to look again at a pod of which nothing is left."""
+_UNREADABLE_S: Final = 5.0
 _DEADLINE: Final = {
     "reason": "DeadlineExceeded",
     "message": "Pod was active on the node longer than the specified deadline",
@@ -138,9 +139,7 @@ class PodWorker:
         node, uid = self._node, self.pod["metadata"]["uid"]
         runs = await node.runs_of(uid)
         if self.is_ending:
-            self._waits.clear()  # No container starts again.
-            await end(node, self.pod, runs, None if self.is_gone else self._report)
-            return _OVER
+            return await self._end(runs)
         if not await self._admit(runs):
             return None
         if (left_s := active_s_left(self.pod, node.now())) is not None and left_s <= 0:
@@ -167,6 +166,15 @@ class PodWorker:
             return 0.0
         await self._report(await node.runs_of(uid))
         return min(retry_s, found.again_s or retry_s)
+
+    async def _end(self, runs: Runs) -> float:
+        """Remove the pod, unless lists only leave it out. Return when to look again."""
+        can_exist = self.is_gone and runs.pods and not self._is_static
+        if can_exist and await self._node.is_unreadable(self.pod):
+            return _UNREADABLE_S
+        self._waits.clear()  # No container starts again.
+        await end(self._node, self.pod, runs, None if self.is_gone else self._report)
+        return _OVER
 
     async def _admit(self, runs: Runs) -> bool:
         """Return whether the pod may run. Otherwise it fails, without states of containers."""
