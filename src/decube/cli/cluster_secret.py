@@ -38,7 +38,7 @@ def show(*, config: ConfigFile = None, data_dir: DataDir = None, output: Output 
 
     For example:
 
-        decube cluster-secret show > cluster-secret.key
+        (umask 077; decube cluster-secret show > cluster-secret.key)
         decube cluster-secret show --config /etc/decube/config.yaml -o json
     """
     from decube.keyring.row import secret_id

@@ -104,6 +104,16 @@ def test_without_the_secret_nothing_is_restored_or_started(
         assert f"of a cluster with the secret {secret_id(lost)}" in failed_start(new)
 
 
+def test_a_named_file_is_the_only_one_that_counts(lost: Orchestrator, tmp_path: Path) -> None:
+    """A drill succeeded with a wrong file, because the right one was next to the snapshots."""
+    shutil.copytree(lost.directory / "backups", tmp_path / "old")
+    (tmp_path / "old" / SECRET_FILE).write_text(run(lost, "cluster-secret", "show"))
+    (tmp_path / "wrong").write_text("x" * 40)
+    with server_in(tmp_path) as new:
+        restore(new, tmp_path / "old", "--secret-file", str(tmp_path / "wrong"), code=DENIED)
+        restore(new, tmp_path / "old")
+
+
 def test_a_server_starts_only_with_the_secret_of_its_store(
     lost: Orchestrator, tmp_path: Path
 ) -> None:

@@ -295,7 +295,7 @@ def _print_result(result: dict[str, Any], output: OutputFormat) -> None:
         print_object(result, output)
         return
     name = result["file"] if "file" in result else f"snapshot/{result['snapshot']}"
-    print_line(f"{name} restored (dry run)" if result.get("dry_run") else f"{name} restored")
+    print_line(f"{name} can be restored (dry run)" if result.get("dry_run") else f"{name} restored")
     if output == "name":
         return
     for key, value in result.items():

@@ -1,8 +1,8 @@
 """The cluster secret in a restore without a server.
 
-It comes from `--secret-file`, from the variables of the settings, or from the old data directory if
-the snapshots or the log are still in it. A new data directory gets the secret or the key files that
-its data needs, so that a server starts on it without further steps.
+It comes from the variables of the settings, and from `--secret-file` or else the old data directory,
+if the snapshots or the log are still in it. A new data directory gets the secret or the key files
+that its data needs, so that a server starts on it without further steps.
 """
 
 from __future__ import annotations
@@ -55,7 +55,8 @@ class RestoreSecret:
         """Decrypts the Secrets of a new data directory."""
         self._identities: list[str] = []
         self._groups = [_secrets_of_environment()]
-        self._supplied = self._read([*offline.secret_file, *_files_next_to(offline)])
+        # A drill must not succeed with a wrong file because the right one is nearby.
+        self._supplied = self._read(list(offline.secret_file or _files_next_to(offline)))
 
     def check_manifest(self, manifest: Manifest) -> None:
         """Check the secret that a manifest names, if it names one."""
