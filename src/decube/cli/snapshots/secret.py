@@ -1,8 +1,8 @@
 """The cluster secret in a restore without a server.
 
-It comes from the variables of the settings, and from `--secret-file` or else the old data directory,
-if the snapshots or the log are still in it. A new data directory gets the secret or the key files
-that its data needs, so that a server starts on it without further steps.
+It comes from the variables of the settings, and from `--secret-file`. Without that option it also
+comes from the old data directory, if the snapshots or the log are still in it. A new data directory
+gets the secret or the key files that its data needs, so that a server starts on it as it is.
 """
 
 from __future__ import annotations
