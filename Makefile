@@ -19,7 +19,7 @@ PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% too
 DATA_DIR   ?= ./.decube
 
 # Follows the message about a missing tool. The gate sets this variable.
-UNLESS_GATE := test "$${DECUBE_TEST_REQUIRE_TOOLS:-}" != 1
+UNLESS_GATE := test "$${TEST_REQUIRE_TOOLS:-}" != 1
 
 export UV_PYTHON_DOWNLOADS := never
 export UV_COMPILE_BYTECODE := 1

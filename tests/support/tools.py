@@ -1,7 +1,7 @@
 """What tests need from the machine, and the only way to skip a test: `require`.
 
 A missing tool skips the test, and the run ends with a table of such tools. In the gate
-(`DECUBE_TEST_REQUIRE_TOOLS=1`) it fails the test. A property of the machine that no installation
+(`TEST_REQUIRE_TOOLS=1`) it fails the test. A property of the machine that no installation
 changes, such as its version of cgroups, skips in the gate too, and is in the same table.
 
 A program is taken from `tools/peers`, where `make` puts the pinned versions, or else from `PATH`.
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     Finder = Callable[[], Path | None]
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-STRICT_VARIABLE: Final = "DECUBE_TEST_REQUIRE_TOOLS"
+STRICT_VARIABLE: Final = "TEST_REQUIRE_TOOLS"
 SKIP_PREFIX: Final = "needs "
 
 _PEERS: Final = ROOT / "tools" / "peers"
