@@ -68,6 +68,8 @@ KEY_TESTS = {
     "orchestrator.address": f"{KUBECTL}::test_the_owner_is_an_administrator",
     "orchestrator.agent_enabled": "integration/containers/test_own_agent.py::"
     "test_one_command_runs_pods_on_this_machine",
+    "orchestrator.certificate_names": "integration/orchestrator/test_certificate_renewal.py::"
+    "test_the_api_can_listen_on_all_interfaces",
     "orchestrator.node_timeout": "integration/orchestrator/test_node_lifecycle.py::"
     "test_silent_and_deleted_nodes_lose_their_pods",
     "orchestrator.secret_key_file": "integration/orchestrator/test_identity.py::"
