@@ -73,7 +73,9 @@ async def test_a_lease_has_its_requested_fields(leases: Leases) -> None:
     assert abs(moment(lease.expires_at) - before - ttl) < timedelta(seconds=20)
     found = await leases.get(lease.id)
     assert found.fencing_token == lease.fencing_token
-    assert abs(moment(found.expires_at) - moment(lease.expires_at)) <= TIME_ERROR
+    # The store counts from when it handled each request.
+    elapsed = SystemClock().now() - before
+    assert abs(moment(found.expires_at) - moment(lease.expires_at)) <= TIME_ERROR + elapsed
 
 
 async def test_its_keys_are_attached_to_the_store_lease_with_its_id(
