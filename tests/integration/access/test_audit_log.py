@@ -101,7 +101,7 @@ def test_new_tokens_are_in_no_entry(tmp_path: Path) -> None:
     assert found == ["tokens", "tokens", "access", "tokens", "signedtokens"]
     assert not any("response_body" in line for line in lines if line["resource"] != "access")
     for token in (early, ada, late):
-        assert token.rpartition("_")[2] not in text
+        assert token.split("_", 2)[2] not in text
 
 
 def test_the_level_request_has_no_responses(tmp_path: Path) -> None:
