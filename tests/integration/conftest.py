@@ -22,10 +22,3 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.is_relative_to(DIRECTORY) and not NEVER_RERUN.search(item.nodeid):
             item.add_marker(pytest.mark.flaky(reruns=1))
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print why a test ran again, which pytest omits if it then passes."""
-    for report in terminalreporter.getreports("rerun"):
-        terminalreporter.write_sep("_", f"{report.nodeid} ran again")
-        terminalreporter.write_line(report.longreprtext)
