@@ -132,7 +132,7 @@ def test_changed_tokens_identify_nobody(requests: Requests, data: st.DataObject)
     changed = token[:place] + data.draw(st.text("aZ0-_.=\0 é", max_size=3)) + token[end:]
     found = requests.send(f"Bearer {changed}")
     assert isinstance(found, User) == (changed.strip(" ") == token)
-    assert isinstance(found, User) or token.rpartition("_")[2] not in found
+    assert isinstance(found, User) or token[-20:] not in found
 
 
 @SEEDED
