@@ -24,7 +24,8 @@ from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unauthenticated, Unavailable
 from decube.model.guarded_keys import FINISHED_RUNS_PREFIX, JOB_PREFIXES, NAMESPACES_PREFIX
 from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.pages import has_rows
+from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -136,7 +137,7 @@ class GuardedMode:
             return True
         try:
             async with asyncio.timeout(_READ_S_MAX):
-                if await _has_trusted_keys(self._own, serializable=True):
+                if await has_rows(self._own, *_TRUSTED_KEYS, serializable=True):
                     return True
             return self._control.is_standby() and await self._is_active_on_primary()
         except TimeoutError as error:
@@ -187,7 +188,7 @@ class GuardedMode:
         """Ask the primary, whose first job the copy may lack. Without one, the copy counts."""
         try:
             async with asyncio.timeout(_READ_S_MAX):
-                return await _has_trusted_keys(self._store, serializable=False)
+                return await has_rows(self._store, *_TRUSTED_KEYS, serializable=False)
         except (TimeoutError, NotLeader):
             return False
 
@@ -216,13 +217,4 @@ class GuardedMode:
 
 async def has_namespaces(store: Store) -> bool:
     """Return whether the orchestrator has ever used a store."""
-    request = RangeRequest(range=_NAMESPACE_KEYS, limit=1, keys_only=True)
-    return bool((await store.range(request)).kvs)
-
-
-async def _has_trusted_keys(store: Store, *, serializable: bool) -> bool:
-    for keys in _TRUSTED_KEYS:
-        request = RangeRequest(range=keys, limit=1, keys_only=True, serializable=serializable)
-        if (await store.range(request)).kvs:
-            return True
-    return False
+    return await has_rows(store, _NAMESPACE_KEYS, serializable=False)

@@ -18,6 +18,7 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, DecubeError
 from decube.model.guarded_keys import FINISHED_RUNS_PREFIX, JOB_PREFIXES, NAMESPACES_PREFIX
 from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SECRET_KEY
+from decube.store.pages import has_rows
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -49,11 +50,7 @@ async def has_key(store: Store, key: bytes) -> bool:
 
 
 async def _has_any(store: Store, *prefixes: bytes) -> bool:
-    for keys in map(KeyRange.prefix, prefixes):
-        request = RangeRequest(range=keys, limit=1, keys_only=True, serializable=True)
-        if (await store.range(request)).kvs:
-            return True
-    return False
+    return await has_rows(store, *map(KeyRange.prefix, prefixes), serializable=True)
 
 
 async def wait_for_secret(own: Store) -> None:

@@ -29,6 +29,15 @@ def next_page_keys(page: Sequence[KeyValue], bytes_wanted: int) -> int:
     return max(1, min(bytes_wanted // bytes_each, 4 * len(page), PAGE_KEYS_MAX))
 
 
+async def has_rows(store: Store, *ranges: KeyRange, serializable: bool) -> bool:
+    """Return whether one of the ranges has a row. It reads no value."""
+    for keys in ranges:
+        request = RangeRequest(range=keys, limit=1, keys_only=True, serializable=serializable)
+        if (await store.range(request)).kvs:
+            return True
+    return False
+
+
 async def read_all(store: Store, keys: KeyRange) -> AsyncIterator[KeyValue]:
     """Yield the rows of a range, page by page. Each page has its own revision."""
     limit = FIRST_PAGE_KEYS
