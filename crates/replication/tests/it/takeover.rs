@@ -167,7 +167,11 @@ fn a_foreign_primary_does_not_concern_a_standby_that_copies_its_own() {
     wait_until("they met", &[&standby, &foreign], || {
         foreign.status().peers[0].error.contains("belongs to cluster")
     });
-    assert_eq!((standby.status().conflict, standby.status().missing), (None, None));
+    // After its first copy the standby dials again, and reports the conflict until it is fed.
+    wait_until("the standby reports no conflict", &[&standby], || {
+        let status = standby.status();
+        (status.conflict, status.missing) == (None, None)
+    });
 }
 
 #[test]
