@@ -4,7 +4,7 @@
 
 The descriptions and types are those of the PyPI package `kubernetes-validate` (Apache-2.0), a
 requirement of building DeCube. There is one document for each version of a group, compressed as it
-is served, in `src/decube/parts/orchestrator/schema/openapi/`, which the wheel contains.
+is served, in `src/decube/parts/orchestrator/model/schema/openapi/`, which the wheel contains.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 PACKAGE = "kubernetes-validate"
-SCHEMA = Path(__file__).resolve().parent.parent / "src/decube/parts/orchestrator/schema"
+SCHEMA = Path(__file__).resolve().parent.parent / "src/decube/parts/orchestrator/model/schema"
 OUT = SCHEMA / "openapi"
 STAMP = OUT / "VERSION"
 REFERENCE = "#/components/schemas/"

@@ -23,23 +23,23 @@ from decube.access.users import OWNER
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied
 from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.apiserver.answers import Pieces
+from decube.parts.orchestrator.apiserver.app import KubernetesApi
+from decube.parts.orchestrator.apiserver.auditing import Auditing
+from decube.parts.orchestrator.apiserver.incoming import Incoming
+from decube.parts.orchestrator.apiserver.limits import LIMITS, Limits
+from decube.parts.orchestrator.apiserver.links import Links
+from decube.parts.orchestrator.apiserver.routes import Routes
 from decube.parts.orchestrator.identity.node_certificates import NodeCertificates
 from decube.parts.orchestrator.identity.token_key import TokenKey
-from decube.parts.orchestrator.kubernetes_api.answers import Pieces
-from decube.parts.orchestrator.kubernetes_api.app import KubernetesApi
-from decube.parts.orchestrator.kubernetes_api.auditing import Auditing
-from decube.parts.orchestrator.kubernetes_api.incoming import Incoming
-from decube.parts.orchestrator.kubernetes_api.limits import LIMITS, Limits
-from decube.parts.orchestrator.kubernetes_api.links import Links
-from decube.parts.orchestrator.kubernetes_api.routes import Routes
+from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.known import Known
-from decube.parts.orchestrator.resources.node_leases import NodeLeases
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.node_leases import NodeLeases
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Resources
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.serving.rest.drain import Drain
 

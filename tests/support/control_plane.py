@@ -17,10 +17,10 @@ from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.autoscaling.running import Autoscaling
 from decube.parts.orchestrator.controllers.all import controllers, planners
 from decube.parts.orchestrator.health import OrchestratorHealth
-from decube.parts.orchestrator.resources.known import Known
-from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.resources.rows import decode
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.rows import decode
+from decube.parts.orchestrator.registry.service import Resources
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.reconcile.supervisor import Supervisor
@@ -29,7 +29,7 @@ from decube.store.types import Put, Txn
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.store.protocol import Store
 
 

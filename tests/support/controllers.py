@@ -15,14 +15,14 @@ from decube.model.timestamps import rfc3339
 from decube.objects.cache_entries import Entries, Entry
 from decube.parts.orchestrator.controllers.all import controllers, planners
 from decube.parts.orchestrator.controllers.world import PODS, World
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.feeds import INDEXES
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.kinds import Object, ResourceKind, kind_of
-from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.resources.rows import encode
-from decube.parts.orchestrator.resources.selection import View, view_of
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import Object, ResourceKind, kind_of
+from decube.parts.orchestrator.registry.feeds import INDEXES
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.selection import View, view_of
+from decube.parts.orchestrator.registry.service import Resources
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import KeyValue, Revision
 

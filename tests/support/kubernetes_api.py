@@ -14,16 +14,16 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.patches.merge import merge
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.patches.merge import merge
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.service import Resources
 
 NAMESPACE: Final = "compared"
 _TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test

@@ -10,11 +10,11 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.known import Known
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Resources
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

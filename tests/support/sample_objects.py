@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from decube.parts.orchestrator.resources.kinds import built_in_kinds
+from decube.parts.orchestrator.model.kinds import built_in_kinds
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
 
 _TIME = "2026-01-01T00:00:00Z"
 _STORAGE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}

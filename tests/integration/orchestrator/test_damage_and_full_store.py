@@ -17,7 +17,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 
-from decube.parts.orchestrator.resources.local_volumes import STATE, State, metadata_on, source_on
+from decube.parts.orchestrator.model.local_volumes import STATE, State, metadata_on, source_on
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

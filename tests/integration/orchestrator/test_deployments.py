@@ -12,12 +12,12 @@ from decube.parts.orchestrator.controllers.deployments import DEPLOYMENTS
 from decube.parts.orchestrator.controllers.pods import is_active, is_ready
 from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS
 from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ from decube.parts.orchestrator.controllers.deployments import DEPLOYMENTS
 from decube.parts.orchestrator.controllers.namespaces import NAMESPACES
 from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS
 from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import DeleteOptions
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.options import DeleteOptions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.world import PODS
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 INDEX = "batch.kubernetes.io/job-completion-index"
 

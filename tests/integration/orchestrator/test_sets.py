@@ -13,12 +13,12 @@ from decube.parts.orchestrator.controllers.disruption_budgets import BUDGETS
 from decube.parts.orchestrator.controllers.stateful_pods import CLAIMS
 from decube.parts.orchestrator.controllers.stateful_sets import STATEFUL_SETS
 from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of
-from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 
 @pytest.fixture

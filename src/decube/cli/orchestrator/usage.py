@@ -52,7 +52,7 @@ def node_row(use: Usage, allocatable: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _billionths(quantity: str) -> int:
-    from decube.parts.orchestrator.schema.quantities import parse_quantity
+    from decube.parts.orchestrator.model.quantities import parse_quantity
 
     return parse_quantity(quantity).nano
 

@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 from decube.client.kubernetes.objects import Kubernetes, Object, Resource
 from decube.kit.errors import Invalid, NotFound
-from decube.parts.orchestrator.resources.local_volumes import (
+from decube.parts.orchestrator.model.local_volumes import (
     State,
     VolumeRecord,
     is_deletion_requested,

@@ -147,7 +147,7 @@ def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "tabl
         decube volumes recreate pvc-0a1b2c3d
     """
     from decube.cli.orchestrator.volume_inventory import VOLUMES, find_volume
-    from decube.parts.orchestrator.resources.local_volumes import STATE, State
+    from decube.parts.orchestrator.model.local_volumes import STATE, State
 
     async def work(session: Session) -> None:
         local = await find_volume(session.api, name)

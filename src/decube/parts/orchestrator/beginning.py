@@ -11,20 +11,20 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import Exhausted, Unavailable
 from decube.kit.ids import RandomIds
 from decube.model.server_secrets import KUBERNETES_SECRET_KEY
-from decube.parts.orchestrator.resources.admission.priorities import BUILT_IN, CLASSES
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import built_in_kinds, kind_of
-from decube.parts.orchestrator.resources.number_ranges import DNS_ADDRESS, NETWORK
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.records import namespaces_of_pods
-from decube.parts.orchestrator.resources.rules.api_services import local_service
-from decube.parts.orchestrator.resources.swapping import is_at
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import built_in_kinds, kind_of
+from decube.parts.orchestrator.registry.admission.priorities import BUILT_IN, CLASSES
+from decube.parts.orchestrator.registry.number_ranges import DNS_ADDRESS, NETWORK
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.records import namespaces_of_pods
+from decube.parts.orchestrator.registry.strategies.api_services import local_service
+from decube.parts.orchestrator.registry.swapping import is_at
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.store.protocol import Store
 
 _RANGES: Final = kind_of("networking.k8s.io/v1", "ServiceCIDR")

@@ -10,6 +10,12 @@ from typing import TYPE_CHECKING, cast
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.api_servers import ApiServers
+from decube.parts.orchestrator.apiserver.app import KubernetesApi
+from decube.parts.orchestrator.apiserver.auditing import Auditing
+from decube.parts.orchestrator.apiserver.flat_pods import FlatPodWriter
+from decube.parts.orchestrator.apiserver.links import Links
+from decube.parts.orchestrator.apiserver.routes import Routes
+from decube.parts.orchestrator.apiserver.tunnels import Tunnels
 from decube.parts.orchestrator.autoscaling.running import Autoscaling
 from decube.parts.orchestrator.beginning import create_first_objects, ensure_objects
 from decube.parts.orchestrator.controllers.all import controllers, deleting_controllers, planners
@@ -21,19 +27,13 @@ from decube.parts.orchestrator.identity.files import derive
 from decube.parts.orchestrator.identity.node_certificates import NodeCertificates
 from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.identity.user_certificates import UserCertificates
-from decube.parts.orchestrator.kubernetes_api.app import KubernetesApi
-from decube.parts.orchestrator.kubernetes_api.auditing import Auditing
-from decube.parts.orchestrator.kubernetes_api.flat_pods import FlatPodWriter
-from decube.parts.orchestrator.kubernetes_api.links import Links
-from decube.parts.orchestrator.kubernetes_api.routes import Routes
-from decube.parts.orchestrator.kubernetes_api.tunnels import Tunnels
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.known import Known
-from decube.parts.orchestrator.resources.node_leases import NodeLeases
-from decube.parts.orchestrator.resources.sealed_store import SealedStore
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.node_leases import NodeLeases
+from decube.parts.orchestrator.registry.sealed_store import SealedStore
+from decube.parts.orchestrator.registry.service import Resources
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.reconcile.supervisor import Supervisor

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:

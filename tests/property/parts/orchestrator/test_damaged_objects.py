@@ -22,19 +22,19 @@ from tests.support.sample_objects import contents, kind_named, sample
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.controllers.all import planners
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import built_in_kinds
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.rows import decode, encode
-from decube.parts.orchestrator.resources.unreadable import unreadable_reason
-from decube.parts.orchestrator.schema.reading import Unknown, read
-from decube.parts.orchestrator.schema.types import type_of
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import built_in_kinds
+from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.types import type_of
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.rows import decode, encode
+from decube.parts.orchestrator.registry.unreadable import unreadable_reason
 from decube.store.types import KeyValue, Revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
 
 pytestmark = pytest.mark.effort
 

@@ -8,9 +8,9 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.beginning import create_first_objects
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Resources
 
 
 async def test_the_range_of_service_addresses_is_shown() -> None:

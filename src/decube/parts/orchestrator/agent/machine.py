@@ -14,7 +14,7 @@ from decube.kit.own_address import default_route_host
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.memory import read_memory
 from decube.parts.orchestrator.agent.pressure import DISK, MEMORY, PIDS, shortages
-from decube.parts.orchestrator.version import SERVED
+from decube.parts.orchestrator.model.version import SERVED
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -17,14 +17,14 @@ from decube.parts.orchestrator.agent.disks import is_short, used_bytes
 from decube.parts.orchestrator.agent.memory import read_memory
 from decube.parts.orchestrator.agent.runtime.planning import ENDED
 from decube.parts.orchestrator.agent.runtime.wanted import NAME, NAMESPACE, log_directory
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from decube.containers.types import Use
     from decube.parts.orchestrator.agent.runtime.node import Node
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
 _MEMORY_BYTES_MIN: Final = 100 * 2**20

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import NotFound, Unavailable
-from decube.parts.orchestrator.resources.provisioning import belongs_to
+from decube.parts.orchestrator.model.provisioning import belongs_to
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes
     from decube.client.kubernetes.sharing import SharedFollower
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _SOURCES: Final = {
     "configMap": Resource("v1", "configmaps"),

@@ -12,8 +12,8 @@ from decube.client.kubernetes.node_leases import RENEWAL_S, ensure_lease, lease_
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.conditions import find
-from decube.parts.orchestrator.resources.provisioning import OFFERS_LOCAL
+from decube.parts.orchestrator.model.conditions import find
+from decube.parts.orchestrator.model.provisioning import OFFERS_LOCAL
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.machine import Machine
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.parts.orchestrator.node_problems import NodeProblems, Problem
-    from decube.parts.orchestrator.resources.kinds import Object
 
 _NODES: Final = Resource("v1", "nodes")
 _LOOK_S: Final = 0.5

@@ -14,14 +14,14 @@ from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.disks import used_bytes
 from decube.parts.orchestrator.agent.pressure import empty_directories, evict
 from decube.parts.orchestrator.agent.runtime.wanted import CONTAINER, UID, log_directory
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from decube.containers.types import Use
     from decube.parts.orchestrator.agent.runtime.node import Node
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _CHECK_S: Final = 30.0
 

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.autoscaling.demand import Target, Unknown, demand_of
 from decube.parts.orchestrator.autoscaling.limits import History, limited
-from decube.parts.orchestrator.schema.quantities import Quantity, parse_quantity
+from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from datetime import datetime
 
     from decube.parts.orchestrator.autoscaling.demand import Demand, Sample
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
     Samples = Callable[[str, str], Mapping[str, Sample]]
 

@@ -10,13 +10,13 @@ import math
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.resources.amounts import read_amounts
-from decube.parts.orchestrator.resources.conditions import find
+from decube.parts.orchestrator.model.conditions import find
+from decube.parts.orchestrator.model.resource_lists import read_amounts
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _START: Final = timedelta(minutes=5)
 """The time in which a pod can use much processor time only because it starts."""

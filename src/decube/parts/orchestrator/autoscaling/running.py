@@ -16,21 +16,21 @@ from decube.parts.orchestrator.autoscaling.demand import Sample
 from decube.parts.orchestrator.autoscaling.limits import History
 from decube.parts.orchestrator.controllers.plans import MANAGER
 from decube.parts.orchestrator.controllers.world import PODS, World, place_of, uid_of
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.event_recording import EventRecorder, Note, Reference
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.records import is_record
-from decube.parts.orchestrator.resources.scales import scale_of, scaled
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.event_recording import EventRecorder, Note, Reference
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.records import is_record
+from decube.parts.orchestrator.registry.scales import scale_of, scaled
 from decube.reconcile.controller import Controller
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.selector import Selector
     from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.parts.orchestrator.usage.reports import Usage
     from decube.reconcile.supervisor import ControllerStatus
 

@@ -42,7 +42,7 @@ from decube.parts.orchestrator.controllers.storage_protection import (
 from decube.parts.orchestrator.controllers.token_secrets import TokenSecrets
 from decube.parts.orchestrator.controllers.volume_attachments import VolumeAttachments
 from decube.parts.orchestrator.controllers.volume_binding import ClaimBinding, VolumePhases
-from decube.parts.orchestrator.resources.custom.rule_process import RuleProcess
+from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterable
@@ -50,8 +50,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.controllers.running import Planner
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.reconcile.supervisor import ControllerStatus, Start
 
 

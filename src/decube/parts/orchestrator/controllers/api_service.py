@@ -10,9 +10,9 @@ from decube.parts.orchestrator.controllers.endpoint_pods import SERVICES
 from decube.parts.orchestrator.controllers.endpoint_slices import SLICES
 from decube.parts.orchestrator.controllers.endpoints import ENDPOINTS
 from decube.parts.orchestrator.controllers.plans import Create, Plan, change_of
-from decube.parts.orchestrator.labels import SERVICE_NAME
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.labels import SERVICE_NAME
+from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 _PLACE: Final = ("default", "kubernetes")
 _LABELS: Final = {"component": "apiserver", "provider": "kubernetes"}

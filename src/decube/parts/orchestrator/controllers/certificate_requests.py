@@ -8,11 +8,11 @@ from decube.kit.errors import Invalid
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
 from decube.parts.orchestrator.controllers.plans import Plan, status_change
 from decube.parts.orchestrator.identity.user_certificates import SIGNER, UserCertificates
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 
 class CertificateRequests(OwnChanges):

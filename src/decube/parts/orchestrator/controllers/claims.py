@@ -14,7 +14,7 @@ from decube.model.label_selector import LabelSelector, read_selector
 from decube.model.selector import EVERYTHING
 from decube.parts.orchestrator.controllers.plans import change_of, is_alive
 from decube.parts.orchestrator.controllers.world import PODS, owner_reference, uid_of
-from decube.parts.orchestrator.resources.records import is_record
+from decube.parts.orchestrator.registry.records import is_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 
 class _Spec(msgspec.Struct):

@@ -17,13 +17,13 @@ from decube.parts.orchestrator.controllers.job_ends import COMPLETE, FAILED
 from decube.parts.orchestrator.controllers.jobs import JOBS, finish_of
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of, status_change
 from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.rules.workloads.schedules import Schedule
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 CRON_JOBS: Final = kind_of("batch/v1", "CronJob")
 SCHEDULED: Final = "batch.kubernetes.io/cronjob-scheduled-timestamp"

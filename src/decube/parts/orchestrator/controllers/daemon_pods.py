@@ -20,7 +20,7 @@ from decube.parts.orchestrator.controllers.pods import (
 from decube.parts.orchestrator.controllers.portions import portion
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _RETRY: Final = timedelta(seconds=10)
 """The time between the starts of pods that fail at once."""

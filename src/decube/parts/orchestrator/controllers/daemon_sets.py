@@ -11,8 +11,8 @@ from decube.parts.orchestrator.controllers.histories import HASH, REVISIONS, His
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of, status_change
 from decube.parts.orchestrator.controllers.pods import is_ready, pod_of
 from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.rules.workloads.daemon_sets import GENERATION
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.strategies.workloads.daemon_sets import GENERATION
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 DAEMON_SETS: Final = kind_of("apps/v1", "DaemonSet")
 _GENERATION_LABEL: Final = "pod-template-generation"

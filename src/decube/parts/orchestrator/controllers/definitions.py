@@ -12,9 +12,9 @@ from decube.parts.orchestrator.controllers.plans import (
     without_finalizer,
 )
 from decube.parts.orchestrator.controllers.world import name_of, uid_of
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.custom.definition_rules import FINALIZER
-from decube.parts.orchestrator.resources.custom.definitions import DEFINITIONS
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.registry.custom.definition_rules import FINALIZER
+from decube.parts.orchestrator.registry.custom.definitions import DEFINITIONS
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Guard
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.relations import Relations, Relative
-    from decube.parts.orchestrator.resources.selection import View
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.relations import Relations, Relative
+    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.service import Resources
 
 _AT_ONCE: Final = 1000
 _AGAIN_S: Final = 0.2

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.controllers.replica_sets import FAILURE
 from decube.parts.orchestrator.controllers.revisions import unavailable_max
 from decube.parts.orchestrator.controllers.world import name_of
-from decube.parts.orchestrator.resources import conditions
+from decube.parts.orchestrator.model import conditions
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.revisions import Member
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _PROGRESSING: Final = "Progressing"
 _NO_DEADLINE: Final = 2**31 - 1

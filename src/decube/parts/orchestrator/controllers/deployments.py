@@ -20,12 +20,12 @@ from decube.parts.orchestrator.controllers.revisions import (
     outdated,
 )
 from decube.parts.orchestrator.controllers.world import name_of, place_of
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 DEPLOYMENTS: Final = kind_of("apps/v1", "Deployment")
 _NAME_TAKEN_S: Final = 1.0

@@ -16,10 +16,10 @@ from decube.parts.orchestrator.controllers.portions import portion
 from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS
 from decube.parts.orchestrator.controllers.stateful_sets import STATEFUL_SETS
 from decube.parts.orchestrator.controllers.world import PODS, name_of
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.records import is_record
-from decube.parts.orchestrator.resources.scales import scale_of
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.records import is_record
+from decube.parts.orchestrator.registry.scales import scale_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Catalogue, Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Catalogue, Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 BUDGETS: Final = kind_of("policy/v1", "PodDisruptionBudget")
 _CONTROLLERS: Final = kind_of("v1", "ReplicationController")

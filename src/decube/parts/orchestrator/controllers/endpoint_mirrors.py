@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.endpoint_slices import (
 from decube.parts.orchestrator.controllers.endpoints import ENDPOINTS, MANAGED
 from decube.parts.orchestrator.controllers.plans import Plan, removal_of
 from decube.parts.orchestrator.controllers.world import name_of, place_of
-from decube.parts.orchestrator.labels import SERVICE_NAME
+from decube.parts.orchestrator.model.labels import SERVICE_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
 _LEADER: Final = "control-plane.alpha.kubernetes.io/leader"

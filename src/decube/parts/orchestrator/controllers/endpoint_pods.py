@@ -10,14 +10,14 @@ import msgspec
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.pods import is_finished
 from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 SERVICES: Final = kind_of("v1", "Service")
 HEADLESS: Final = "service.kubernetes.io/headless"

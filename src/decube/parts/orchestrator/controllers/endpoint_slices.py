@@ -12,13 +12,13 @@ import msgspec
 
 from decube.parts.orchestrator.controllers.plans import Create, change_of, removal_of
 from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 SLICES: Final = kind_of("discovery.k8s.io/v1", "EndpointSlice")
 MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"

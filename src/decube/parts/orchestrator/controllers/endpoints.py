@@ -37,8 +37,8 @@ from decube.parts.orchestrator.controllers.endpoint_subsets import (
 from decube.parts.orchestrator.controllers.plans import Create, Plan, change_of
 from decube.parts.orchestrator.controllers.pods import is_ending, is_ready
 from decube.parts.orchestrator.controllers.world import PODS, name_of
-from decube.parts.orchestrator.labels import SERVICE_NAME
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.labels import SERVICE_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -47,8 +47,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 ENDPOINTS: Final = kind_of("v1", "Endpoints")
 NODES: Final = kind_of("v1", "Node")

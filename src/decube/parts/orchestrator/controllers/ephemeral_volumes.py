@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.controllers.plans import Create, Plan
 from decube.parts.orchestrator.controllers.pods import is_active
 from decube.parts.orchestrator.controllers.world import PODS, name_of, owner_reference
-from decube.parts.orchestrator.resources.admission.storage import CLAIMS
+from decube.parts.orchestrator.registry.admission.storage import CLAIMS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 _FIELD: Final = b'"volumeClaimTemplate"'
 _NAME_TAKEN_S: Final = 5.0

@@ -8,7 +8,7 @@ from decube.parts.orchestrator.controllers.job_counts import FINALIZER
 from decube.parts.orchestrator.controllers.jobs import JOBS, finish_of
 from decube.parts.orchestrator.controllers.plans import Plan, change_of, without_finalizer
 from decube.parts.orchestrator.controllers.world import PODS, uid_of
-from decube.parts.orchestrator.resources.errors import Refused
+from decube.parts.orchestrator.model.errors import Refused
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Guard
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.service import Resources
 
 
 class FinishedJobPods:

@@ -14,14 +14,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.plans import Change, Remove, Step
-from decube.parts.orchestrator.resources.metadata import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.registry.metadata import FOREGROUND, ORPHAN
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.resources.kinds import Object
-    from decube.parts.orchestrator.resources.relations import Relations, Relative
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.registry.relations import Relations, Relative
 
 
 def plan(entry: Entry[Relative], relations: Relations) -> list[Step]:

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.resources.relations import Relations, Relative
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.registry.relations import Relations, Relative
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.reconcile.supervisor import ControllerStatus
 
 _NAME: Final = "garbage-collector"

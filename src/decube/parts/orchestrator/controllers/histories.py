@@ -14,13 +14,13 @@ from decube.parts.orchestrator.controllers.claims import claim
 from decube.parts.orchestrator.controllers.plans import Create, Step, change_of, removal_of
 from decube.parts.orchestrator.controllers.revisions import template_hash
 from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 REVISIONS: Final = kind_of("apps/v1", "ControllerRevision")
 HASH: Final = "controller-revision-hash"

@@ -15,10 +15,10 @@ from decube.parts.orchestrator.controllers.job_failures import Verdict, ended_at
 from decube.parts.orchestrator.controllers.job_indexes import index_of
 from decube.parts.orchestrator.controllers.pods import is_active, is_ending, is_finished, phase_of
 from decube.parts.orchestrator.controllers.world import uid_of
-from decube.parts.orchestrator.resources.rules.workloads.indexes import read_indexes
+from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 FAILURES: Final = "batch.kubernetes.io/job-index-failure-count"

@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.controllers.pods import is_finished
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.rules.workloads.indexes import read_indexes
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.job_counts import Counts

@@ -8,12 +8,12 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.parts.orchestrator.resources import conditions
+from decube.parts.orchestrator.model import conditions
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _FIRST_WAIT_S: Final = 10.0
 _WAIT_S_MAX: Final = 600.0

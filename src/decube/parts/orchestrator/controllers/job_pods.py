@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.job_indexes import INDEX, first_missi
 from decube.parts.orchestrator.controllers.plans import Create, Remove, Step
 from decube.parts.orchestrator.controllers.pods import by_worth, phase_of, pod_of
 from decube.parts.orchestrator.controllers.world import PODS, name_of, place_of, uid_of
-from decube.parts.orchestrator.resources.kinds import Object
+from decube.parts.orchestrator.model.kinds import Object
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -28,12 +28,12 @@ from decube.parts.orchestrator.controllers.plans import (
 )
 from decube.parts.orchestrator.controllers.pods import is_ready
 from decube.parts.orchestrator.controllers.world import PODS, place_of, uid_of
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 JOBS: Final = kind_of("batch/v1", "Job")
 _OWN: Final = "kubernetes.io/job-controller"

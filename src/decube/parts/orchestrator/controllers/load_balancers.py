@@ -12,8 +12,8 @@ from decube.parts.orchestrator.controllers.endpoint_pods import SERVICES
 from decube.parts.orchestrator.controllers.endpoint_slices import SLICES
 from decube.parts.orchestrator.controllers.plans import MANAGER, Plan, change_of
 from decube.parts.orchestrator.controllers.world import NODES, name_of
-from decube.parts.orchestrator.labels import SERVICE_NAME
-from decube.parts.orchestrator.resources.rules.core.taints import NOT_READY, UNREACHABLE
+from decube.parts.orchestrator.model.labels import SERVICE_NAME
+from decube.parts.orchestrator.registry.strategies.core.taints import NOT_READY, UNREACHABLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 _TYPE: Final = b'"LoadBalancer"'
 _EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"

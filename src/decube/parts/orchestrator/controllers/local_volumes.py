@@ -13,8 +13,7 @@ from decube.parts.orchestrator.controllers.own_changes import OwnChanges
 from decube.parts.orchestrator.controllers.plans import Create, Plan, PlanNote, Remove, change_of
 from decube.parts.orchestrator.controllers.volume_binding import CLASSES
 from decube.parts.orchestrator.controllers.world import NODES, name_of, uid_of
-from decube.parts.orchestrator.resources.admission.storage import CLAIMS, VOLUMES
-from decube.parts.orchestrator.resources.local_volumes import (
+from decube.parts.orchestrator.model.local_volumes import (
     FINALIZER,
     NODE_LABEL,
     State,
@@ -25,7 +24,7 @@ from decube.parts.orchestrator.resources.local_volumes import (
     source_on,
     state_of,
 )
-from decube.parts.orchestrator.resources.provisioning import (
+from decube.parts.orchestrator.model.provisioning import (
     LOCAL,
     OFFERS_LOCAL,
     SELECTED_NODE,
@@ -34,11 +33,12 @@ from decube.parts.orchestrator.resources.provisioning import (
     name_for,
     volume_for,
 )
+from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _NODE_CHECK_S: Final = 30.0
 _NOT_REQUESTED: Final = PlanNote(

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from decube.parts.orchestrator.controllers.plans import change_of, removal_of
 from decube.parts.orchestrator.controllers.pods import is_finished
 from decube.parts.orchestrator.controllers.world import NODES, PODS
-from decube.parts.orchestrator.resources import conditions
+from decube.parts.orchestrator.model import conditions
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 WAIT_S: Final = 40.0
 """The time for a node to register again."""

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.plans import Create, Plan, change_of
 from decube.parts.orchestrator.controllers.world import name_of
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 ACCOUNT: Final = "default"
 CERTIFICATES: Final = "kube-root-ca.crt"

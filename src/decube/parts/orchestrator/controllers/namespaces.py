@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
 from decube.parts.orchestrator.controllers.plans import Plan, Remove, change_of, status_change
 from decube.parts.orchestrator.controllers.world import PODS, name_of
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.kinds import kind_of
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Guard, Step
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
-    from decube.parts.orchestrator.resources.relations import Relations, Relative
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.registry.relations import Relations, Relative
+    from decube.parts.orchestrator.registry.service import Resources
 
 NAMESPACES: Final = kind_of("v1", "Namespace")
 FINALIZER: Final = "kubernetes"

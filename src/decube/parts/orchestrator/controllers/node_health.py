@@ -18,15 +18,15 @@ from decube.parts.orchestrator.controllers.node_taints import (
 from decube.parts.orchestrator.controllers.node_zones import Health, Zones
 from decube.parts.orchestrator.controllers.plans import change_of
 from decube.parts.orchestrator.controllers.world import NODES, name_of, uid_of
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.node_leases import LEASES, NAMESPACE
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.registry.node_leases import LEASES, NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, KeysView
 
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 GRACE_S: Final = 40.0
 _FIRST_GRACE_S: Final = 60.0

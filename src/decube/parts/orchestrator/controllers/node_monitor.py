@@ -12,14 +12,14 @@ from decube.parts.orchestrator.controllers.lost_pods import LostPods
 from decube.parts.orchestrator.controllers.node_health import GRACE_S, NodeHealth
 from decube.parts.orchestrator.controllers.plans import MANAGER, Plan, apply
 from decube.parts.orchestrator.controllers.world import NODES, PODS, World
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.node_leases import LEASES
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.registry.node_leases import LEASES
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.service import Resources
 
 _INTERVAL_S: Final = 5.0
 _SOON_S: Final = 0.5

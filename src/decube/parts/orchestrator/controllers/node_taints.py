@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.rules.core.taints import NOT_READY, UNREACHABLE
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.registry.strategies.core.taints import NOT_READY, UNREACHABLE
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 Taint = dict[str, Any]
 _PREFIX: Final = "node.kubernetes.io/"

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.controllers.plans import Plan, change_of, removal
 from decube.parts.orchestrator.controllers.pods import is_ending, is_finished, is_ready
 from decube.parts.orchestrator.controllers.taint_evictions import stay_s
 from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of, uid_of
-from decube.parts.orchestrator.resources import conditions
+from decube.parts.orchestrator.model import conditions
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 _EVICTED: Final = {
     "type": "DisruptionTarget",

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Change, Create, Remove
 from decube.parts.orchestrator.controllers.world import PODS, name_of, place_of, uid_of
-from decube.parts.orchestrator.resources.event_recording import Note, Reference
+from decube.parts.orchestrator.registry.event_recording import Note, Reference
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.controllers.plans import Outcome, PlanNote, Step
-    from decube.parts.orchestrator.resources.errors import Refused
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.errors import Refused
+    from decube.parts.orchestrator.model.kinds import Object
 
 _AT_ONCE: Final = 25
 """The events that one plan can have. Thousands of equal ones would help nobody."""

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.orchestrator.controllers.world import place_of, uid_of
-from decube.parts.orchestrator.resources.admission.webhooks.answers import Denial
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import Object, ResourceKind, kind_of
-from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import Object, ResourceKind, kind_of
+from decube.parts.orchestrator.registry.admission.webhooks.answers import Denial
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.registry.service import Resources
 
 MANAGER: Final = "kube-controller-manager"
 """The name of all controllers in `managedFields`."""

@@ -9,13 +9,13 @@ import msgspec
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
 from decube.parts.orchestrator.controllers.plans import Plan, change_of
 from decube.parts.orchestrator.controllers.world import NODES, name_of
-from decube.parts.orchestrator.resources.number_ranges import POD_NETWORK
+from decube.parts.orchestrator.registry.number_ranges import POD_NETWORK
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _LENGTH: Final = 24
 _AGAIN_S: Final = 1.0

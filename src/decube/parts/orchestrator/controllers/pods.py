@@ -7,10 +7,10 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.world import owner_reference
-from decube.parts.orchestrator.resources import conditions
+from decube.parts.orchestrator.model import conditions
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _FINISHED: Final = ("Succeeded", "Failed")
 _PHASES: Final = ("Pending", "Unknown", "Running")

@@ -11,21 +11,21 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.errors import Compacted
-from decube.parts.orchestrator.resources.custom.rule_messages import TypeCheck
-from decube.parts.orchestrator.resources.custom.type_outlines import outline_of
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.custom.rule_messages import TypeCheck
+from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
+from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.reconcile.controller import Controller
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.resources.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.kinds import Catalogue, Object, ResourceKind
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Catalogue, Object, ResourceKind
+    from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.reconcile.supervisor import ControllerStatus
 
 POLICIES: Final = kind_of("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy")

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Change, Plan
 from decube.parts.orchestrator.controllers.world import place_of
-from decube.parts.orchestrator.resources.amounts import Amounts, added, written
-from decube.parts.orchestrator.resources.quotas.scopes import is_in_scope
-from decube.parts.orchestrator.resources.quotas.usage import (
+from decube.parts.orchestrator.model.quantities import Quantity
+from decube.parts.orchestrator.model.resource_lists import Amounts, added, written
+from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
+from decube.parts.orchestrator.registry.quotas.usage import (
     CLAIMS,
     PODS,
     QUOTAS,
@@ -21,7 +22,6 @@ from decube.parts.orchestrator.resources.quotas.usage import (
     counts_of,
     usage_of,
 )
-from decube.parts.orchestrator.schema.quantities import Quantity
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -30,10 +30,10 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.service import Resources
 
 _MEASURED: Final = (PODS, CLAIMS, SERVICES)
 """The kinds whose objects use different amounts. Others are only counted."""

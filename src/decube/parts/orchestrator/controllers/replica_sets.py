@@ -17,13 +17,13 @@ from decube.parts.orchestrator.controllers.pods import (
     pod_of,
 )
 from decube.parts.orchestrator.controllers.world import PODS, uid_of
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.world import Outlines, World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 REPLICA_SETS: Final = kind_of("apps/v1", "ReplicaSet")
 FAILURE: Final = "ReplicaFailure"

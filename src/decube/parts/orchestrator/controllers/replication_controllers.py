@@ -8,12 +8,12 @@ import msgspec
 
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.replica_sets import ReplicaSets
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Plan
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 
 class _Spec(msgspec.Struct):

@@ -13,12 +13,12 @@ import msgspec
 
 from decube.parts.orchestrator.controllers.portions import portion
 from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.resources.metadata import SUFFIX_LETTERS
+from decube.parts.orchestrator.registry.metadata import SUFFIX_LETTERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 HASH: Final = "pod-template-hash"
 REVISION: Final = "deployment.kubernetes.io/revision"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Plan, change_of
-from decube.parts.orchestrator.resources.aggregated_roles import (
+from decube.parts.orchestrator.registry.aggregated_roles import (
     AGGREGATION,
     CLUSTER_ROLES,
     collected_rules,
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 _FIELD: Final = f'"{AGGREGATION}"'.encode()
 

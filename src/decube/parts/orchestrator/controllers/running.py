@@ -23,7 +23,7 @@ from decube.kit.portions import in_portions
 from decube.parts.orchestrator.controllers.notes import note_about, notes_of
 from decube.parts.orchestrator.controllers.plans import MANAGER, PlanNote, apply
 from decube.parts.orchestrator.controllers.world import World, place_of
-from decube.parts.orchestrator.resources.event_recording import EventRecorder
+from decube.parts.orchestrator.registry.event_recording import EventRecorder
 from decube.reconcile.controller import Controller
 from decube.store.types import Revision
 
@@ -35,10 +35,10 @@ if TYPE_CHECKING:
     from decube.objects.cache_history import CacheEvent
     from decube.parts.orchestrator.controllers.plans import Outcome, Plan
     from decube.parts.orchestrator.controllers.world import Objects
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.reconcile.supervisor import ControllerStatus
 
 _WORKERS: Final = 16

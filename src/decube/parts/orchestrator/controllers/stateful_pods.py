@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.controllers.histories import HASH
 from decube.parts.orchestrator.controllers.pods import pod_of
 from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
 _NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"

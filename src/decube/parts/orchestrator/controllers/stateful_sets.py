@@ -36,12 +36,12 @@ from decube.parts.orchestrator.controllers.stateful_pods import (
     revision_of,
 )
 from decube.parts.orchestrator.controllers.world import PODS, name_of
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 STATEFUL_SETS: Final = kind_of("apps/v1", "StatefulSet")
 _BURST: Final = 500

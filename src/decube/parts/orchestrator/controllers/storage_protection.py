@@ -19,15 +19,15 @@ from decube.parts.orchestrator.controllers.plans import (
     without_finalizer,
 )
 from decube.parts.orchestrator.controllers.world import name_of, uid_of
-from decube.parts.orchestrator.resources.admission.storage import (
+from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local
+from decube.parts.orchestrator.model.provisioning import belongs_to
+from decube.parts.orchestrator.registry.admission.storage import (
     CLAIM_FINALIZER,
     CLAIMS,
     VOLUME_FINALIZER,
     VOLUMES,
 )
-from decube.parts.orchestrator.resources.local_volumes import DELETED_CLAIM, is_local
-from decube.parts.orchestrator.resources.provisioning import belongs_to
-from decube.parts.orchestrator.resources.quotas.usage import PODS
+from decube.parts.orchestrator.registry.quotas.usage import PODS
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.service import Resources
 
 _BOUND: Final = "Bound"
 _UNREADABLE_S: Final = 2.0

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 TYPE: Final = "kubernetes.io/service-account-token"
 _NAME: Final = "kubernetes.io/service-account.name"

@@ -14,14 +14,10 @@ from decube.parts.orchestrator.controllers.node_taints import is_out_of_service
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of
 from decube.parts.orchestrator.controllers.storage_protection import claims_of
 from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.admission.storage import CLAIMS, VOLUMES
-from decube.parts.orchestrator.resources.attaching import (
-    attachment_name,
-    must_attach,
-    name_in_use,
-)
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.attachments import attachment_name, must_attach, name_in_use
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -29,8 +25,8 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 ATTACHMENTS: Final = kind_of("storage.k8s.io/v1", "VolumeAttachment")
 DRIVERS: Final = kind_of("storage.k8s.io/v1", "CSIDriver")

@@ -25,15 +25,15 @@ from decube.parts.orchestrator.controllers.volume_matching import (
     mismatch,
 )
 from decube.parts.orchestrator.controllers.world import name_of, uid_of
-from decube.parts.orchestrator.resources.admission.storage import CLAIMS, VOLUMES
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.provisioning import (
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.provisioning import (
     MADE_BY,
     SELECTED_NODE,
     WANTED_FROM,
     class_of,
 )
+from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -41,9 +41,9 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.running import Place
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.service import Resources
 
 CLASSES: Final = kind_of("storage.k8s.io/v1", "StorageClass")
 _COMPLETED: Final = "pv.kubernetes.io/bind-completed"

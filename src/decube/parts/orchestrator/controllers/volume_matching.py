@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.model.label_selector import read_selector
-from decube.parts.orchestrator.resources.provisioning import class_of
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model.provisioning import class_of
+from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 
 def is_reserved_for(volume: Object, claim: Object) -> bool:

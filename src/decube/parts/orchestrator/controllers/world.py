@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 from decube.kit.errors import Corrupt
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.outlines import outline
-from decube.parts.orchestrator.resources.kinds import Object, kind_of
-from decube.parts.orchestrator.resources.rows import decode
-from decube.parts.orchestrator.resources.unreadable import describe
+from decube.parts.orchestrator.model.kinds import Object, kind_of
+from decube.parts.orchestrator.registry.rows import decode
+from decube.parts.orchestrator.registry.unreadable import describe
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
     from decube.model.selector import Selector
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.resources.kinds import ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.selection import View
 
 Outlines: TypeAlias = dict[bytes, tuple[int, Object]]
 """The outlines of pods, with their revisions, by the keys of the pods."""

@@ -18,7 +18,7 @@ import msgspec
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, read_jwt, refused
 from decube.access.users import User, groups_of_user
 from decube.parts.orchestrator.identity.token_key import ISSUER
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.identity.revocations import Revocations
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.known import Known
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.known import Known
 
 ACCOUNTS: Final = kind_of("v1", "ServiceAccount")
 SECRETS: Final = kind_of("v1", "Secret")

@@ -17,15 +17,15 @@ import msgspec
 
 from decube.access.users import User
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.resources.kinds import Object
-    from decube.parts.orchestrator.resources.known import Known
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.service import Resources
 
 _SECRETS: Final = kind_of("v1", "Secret")
 _NODES: Final = kind_of("v1", "Node")

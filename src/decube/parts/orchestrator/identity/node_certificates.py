@@ -13,7 +13,7 @@ from cryptography.x509.oid import NameOID
 from decube.kit.certificate_authority import WRONG_TIME_ZONE, LeafRequest, Validity, certify
 from decube.kit.certificates import fingerprint_of, read_certificates, read_request
 from decube.parts.orchestrator.identity.files import derive
-from decube.parts.orchestrator.resources.errors import bad_request
+from decube.parts.orchestrator.model.errors import bad_request
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import msgspec
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources import conditions
+from decube.parts.orchestrator.model import conditions
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.parts.orchestrator.node_registry.configuration import RegisteredNode
-    from decube.parts.orchestrator.resources.kinds import Object
 
 NEVER: Final = "0001-01-01T00:00:00Z"
 _TAINT: Final = {"key": "decube.io/heartbeats-only", "effect": "NoSchedule"}

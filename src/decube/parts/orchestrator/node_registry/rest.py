@@ -11,6 +11,8 @@ from litestar import get, post
 from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
     NodeStatus,
@@ -20,11 +22,9 @@ from decube.parts.orchestrator.node_registry.nodes import (
     state_of,
     with_heartbeat,
 )
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.node_leases import LEASES
-from decube.parts.orchestrator.resources.node_leases import NAMESPACE as NODE_LEASES
-from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.parts.orchestrator.registry.node_leases import LEASES
+from decube.parts.orchestrator.registry.node_leases import NAMESPACE as NODE_LEASES
+from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.answers import Answer
 from decube.serving.rest.permissions import IS_PUBLIC, needs
@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
     from decube.parts.orchestrator.node_registry.configuration import RegisteredNode, Registry
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.registry.service import Resources
 
 _NODES: Final = kind_of("v1", "Node")
 _OK, _ACCEPTED, _BAD_REQUEST, _FORBIDDEN = 200, 202, 400, 403

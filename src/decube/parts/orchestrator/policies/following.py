@@ -15,19 +15,19 @@ from decube.kit.errors import Compacted, Invalid
 from decube.kit.portions import in_portions
 from decube.model.label_selector import read_selector
 from decube.model.selector import EVERYTHING, Selector
+from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.policies.allowed import groups_of
 from decube.parts.orchestrator.policies.groups import Groups, Pod, Reader
-from decube.parts.orchestrator.resources.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
 
     from decube.objects.cache_entries import Entry
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.policies.groups import Place
     from decube.parts.orchestrator.policies.types import Group
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.kinds import ResourceKind
-    from decube.parts.orchestrator.resources.selection import View
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.selection import View
     from decube.store.types import Revision
 
 PODS: Final = kind_of("v1", "Pod")

@@ -16,7 +16,7 @@ from decube.kit.errors import Invalid
 from decube.model.label_selector import LabelSelector
 from decube.model.selector import Operator, Requirement, Selector
 from decube.parts.orchestrator.policies.types import Changes
-from decube.parts.orchestrator.resources.rules.core.values import PROTOCOLS
+from decube.parts.orchestrator.registry.strategies.core.values import PROTOCOLS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

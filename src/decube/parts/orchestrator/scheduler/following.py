@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal, TypeVar
 import msgspec
 import structlog
 
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.scheduler.budgets import Budget
 from decube.parts.orchestrator.scheduler.cluster import Placed
 from decube.parts.orchestrator.scheduler.demands import Demands
@@ -24,7 +24,7 @@ from decube.parts.orchestrator.scheduler.stored_volumes import (
 from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.scheduler.cluster import Cluster, Place
     from decube.parts.orchestrator.scheduler.queue import Queue
     from decube.store.types import KeyValue

@@ -10,7 +10,7 @@ import structlog
 
 from decube.kit.errors import Compacted
 from decube.kit.portions import in_portions
-from decube.parts.orchestrator.resources.event_recording import EventRecorder
+from decube.parts.orchestrator.registry.event_recording import EventRecorder
 from decube.parts.orchestrator.scheduler.cluster import Cluster
 from decube.parts.orchestrator.scheduler.following import KINDS, PODS, SCHEDULER, Follower
 from decube.parts.orchestrator.scheduler.queue import Queue
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.kinds import ResourceKind
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.parts.orchestrator.scheduler.queue import Waiting
     from decube.store.types import Revision
 

@@ -8,14 +8,14 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Compacted
-from decube.parts.orchestrator.resources.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.resources.selection import View
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.reconcile.supervisor import ControllerStatus
 
 

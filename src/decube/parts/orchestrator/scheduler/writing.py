@@ -8,22 +8,22 @@ import structlog
 
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.batches import AT_ONCE_MAX, Update
-from decube.parts.orchestrator.resources.binding import bound, refusal
-from decube.parts.orchestrator.resources.conditions import pod_condition, with_condition
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.event_recording import Note, Reference
-from decube.parts.orchestrator.resources.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.resources.provisioning import SELECTED_NODE
+from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.provisioning import SELECTED_NODE
+from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, Update
+from decube.parts.orchestrator.registry.binding import bound, refusal
+from decube.parts.orchestrator.registry.event_recording import Note, Reference
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.scheduler.following import CLAIMS, PODS, SCHEDULER, VOLUMES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.resources.event_recording import EventRecorder
-    from decube.parts.orchestrator.resources.kinds import Object
-    from decube.parts.orchestrator.resources.service import Resources
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.registry.event_recording import EventRecorder
+    from decube.parts.orchestrator.registry.service import Resources
     from decube.parts.orchestrator.scheduler.cluster import Place
     from decube.parts.orchestrator.scheduler.queue import Waiting
     from decube.parts.orchestrator.scheduler.rounds import Failure

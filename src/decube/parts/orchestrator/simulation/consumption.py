@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _PREFIX: Final = "simulation.decube.io/"
 _WINDOW_S: Final = 1

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.simulated import PROVIDER
-from decube.parts.orchestrator.version import KUBERNETES
+from decube.parts.orchestrator.model.version import KUBERNETES
+from decube.parts.orchestrator.registry.simulated import PROVIDER
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 NODES_MAX: Final = 32_000
 """Each node has 254 addresses for pods in 10.128.0.0/9."""

@@ -19,7 +19,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.records import is_record
+from decube.parts.orchestrator.registry.records import is_record
 from decube.parts.orchestrator.simulation.programs import MOMENT_S, end_of
 from decube.parts.orchestrator.simulation.statuses import (
     Phase,
@@ -30,7 +30,7 @@ from decube.parts.orchestrator.simulation.statuses import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.parts.orchestrator.simulation.statuses import Host
 
 _PREFIX: Final = "simulation.decube.io/"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.conditions import pod_condition, with_condition
+from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _KEPT: Final = ("qosClass", "resourceClaimStatuses", "conditions", "startTime")
 State = dict[str, Any]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from decube.parts.orchestrator.resources.kinds import ResourceKind
+from decube.parts.orchestrator.model.kinds import ResourceKind
 
 _MEASURED: Final = "metrics.k8s.io"
 _REPORTED: Final = "metrics.decube.io"

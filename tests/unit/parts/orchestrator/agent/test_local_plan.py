@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from decube.parts.orchestrator.agent.volumes.local_plan import plan_volume
-from decube.parts.orchestrator.resources.local_volumes import (
+from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     State,
     VolumeRecord,

@@ -14,10 +14,10 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.autoscaling.running import AUTOSCALERS, Autoscaling
 from decube.parts.orchestrator.controllers.deployments import DEPLOYMENTS
 from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.kinds import Object, ResourceKind, kind_of
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.model.kinds import Object, ResourceKind, kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Resources
 from decube.parts.orchestrator.usage.reports import Usage, read_reports
 from decube.store.types import Revision
 

@@ -13,10 +13,10 @@ from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.controllers.garbage import plan
 from decube.parts.orchestrator.controllers.garbage_collection import GarbageCollection
 from decube.parts.orchestrator.controllers.plans import Change, Remove
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.relations import Relations
-from decube.parts.orchestrator.resources.rows import encode
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.relations import Relations
+from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.service import Resources
 from decube.store.types import Put, Revision, Txn
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.job_indexes import INDEX, write_index
 from decube.parts.orchestrator.controllers.jobs import Jobs
 from decube.parts.orchestrator.controllers.plans import Change, Create, Plan
 from decube.parts.orchestrator.controllers.world import owner_reference
-from decube.parts.orchestrator.resources.rules.workloads.indexes import read_indexes
+from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)

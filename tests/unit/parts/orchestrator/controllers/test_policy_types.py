@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.support.controllers import cluster
 
 from decube.parts.orchestrator.controllers.policy_types import POLICIES
-from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.parts.orchestrator.registry.options import WriteOptions
 
 DEPLOYMENTS = {
     "apiGroups": ["apps"],

@@ -10,14 +10,14 @@ from tests.support.sample_objects import kind_named, sample
 
 from decube.parts.orchestrator.controllers.notes import notes_of
 from decube.parts.orchestrator.controllers.plans import Create, Outcome, _note
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.resources.admission.webhooks.answers import Denial
-from decube.parts.orchestrator.resources.options import WriteOptions
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.registry.admission.webhooks.answers import Denial
+from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from tests.support.control_plane import ControlPlane
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 WITH_CONDITION = ("Deployment", "ReplicaSet", "ReplicationController")
 WITH_PODS = ("ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job")

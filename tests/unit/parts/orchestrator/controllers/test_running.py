@@ -15,10 +15,10 @@ from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS, ReplicaSets
 from decube.parts.orchestrator.controllers.running import Running
 from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Resources
 from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.controllers.plans import Plan
     from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.store.protocol import Store, Watch
     from decube.store.types import WatchBatch, WatchRequest
 

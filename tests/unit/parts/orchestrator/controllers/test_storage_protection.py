@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.storage_protection import (
     ClaimProtection,
     VolumeProtection,
 )
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}

@@ -13,10 +13,10 @@ from decube.kit.errors import Corrupt
 from decube.parts.orchestrator.controllers.daemon_sets import DaemonSets
 from decube.parts.orchestrator.controllers.plans import Remove
 from decube.parts.orchestrator.controllers.world import World
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.eviction import evict
-from decube.parts.orchestrator.resources.options import DeleteOptions
-from decube.parts.orchestrator.resources.selection import Selection
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.registry.eviction import evict
+from decube.parts.orchestrator.registry.options import DeleteOptions
+from decube.parts.orchestrator.registry.selection import Selection
 from decube.store.types import Revision
 
 if TYPE_CHECKING:

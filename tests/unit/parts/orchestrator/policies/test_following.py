@@ -17,14 +17,14 @@ from decube.parts.orchestrator.policies.following import (
     PolicyAddresses,
 )
 from decube.parts.orchestrator.policies.types import Changes
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.rows import encode
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.rows import encode
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator
 
-    from decube.parts.orchestrator.resources.kinds import ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
 
 WEB = {"podSelector": {"matchLabels": {"app": "web"}}}

@@ -12,14 +12,14 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.resources.batches import Update
-from decube.parts.orchestrator.resources.binding import PODS
-from decube.parts.orchestrator.resources.event_recording import EVENTS
-from decube.parts.orchestrator.resources.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.rows import decode, read_row
-from decube.parts.orchestrator.resources.service import Resources
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.batches import Update
+from decube.parts.orchestrator.registry.binding import PODS
+from decube.parts.orchestrator.registry.event_recording import EVENTS
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.rows import decode, read_row
+from decube.parts.orchestrator.registry.service import Resources
 from decube.parts.orchestrator.scheduler.demands import GROUP_LABEL, GROUP_SIZE_LABEL
 from decube.parts.orchestrator.scheduler.following import CLAIMS, CLASSES, VOLUMES
 from decube.parts.orchestrator.scheduler.start import run_scheduler
@@ -28,7 +28,7 @@ from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from decube.parts.orchestrator.resources.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
     from decube.store.protocol import Store
 
 NODES = kind_of("v1", "Node")

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.resources import conditions
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.references import Claimed

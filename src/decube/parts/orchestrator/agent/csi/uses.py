@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from decube.parts.orchestrator.agent.csi.driver import KNOWS_WRITERS, SETS_GROUP
 from decube.parts.orchestrator.agent.csi.places import Record
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.resources.attaching import attachment_name, must_attach
+from decube.parts.orchestrator.model.attachments import attachment_name, must_attach
 from decube.pb.csi.csi_pb2 import VolumeCapability
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _MODE = VolumeCapability.AccessMode
 _MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {

@@ -27,8 +27,8 @@ from decube.parts.orchestrator.agent.csi.uses import (
     use_of_own,
     wants_renewal,
 )
-from decube.parts.orchestrator.resources.attaching import name_in_use
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model.attachments import name_in_use
+from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.pb.csi import csi_pb2 as pb
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.csi.places import Places, Record
     from decube.parts.orchestrator.agent.csi.uses import Use
     from decube.parts.orchestrator.agent.references import Claimed, References
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _REPORT_S: Final = 10.0
 _log = structlog.get_logger("decube.agent")

@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policy_plan import Policy
     from decube.parts.orchestrator.agent.network.policy_rules import Wanted
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.parts.orchestrator.node_problems import NodeProblems
-    from decube.parts.orchestrator.resources.kinds import Object
 
 _POLICIES: Final = Resource("networking.k8s.io/v1", "networkpolicies")
 _SILENCE_S_MAX: Final = 45.0

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.paths import Paths
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.parts.orchestrator.node_problems import NodeProblems
-    from decube.parts.orchestrator.resources.kinds import Object
 
 _NODES: Final = Resource("v1", "nodes")
 _CHECK_S: Final = 10.0

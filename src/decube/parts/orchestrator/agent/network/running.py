@@ -26,7 +26,7 @@ from decube.parts.orchestrator.node_problems import (
     PROXY_DEGRADED,
     Problem,
 )
-from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS, DNS_ADDRESS
+from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS, DNS_ADDRESS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator

@@ -9,14 +9,14 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.resources.amounts import added, amounts_of_pod, read_amounts
-from decube.parts.orchestrator.resources.rules.core.values import SAFE_SYSCTLS_SINCE
+from decube.parts.orchestrator.model.resource_lists import added, amounts_of_pod, read_amounts
+from decube.parts.orchestrator.registry.strategies.core.values import SAFE_SYSCTLS_SINCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from decube.parts.orchestrator.resources.amounts import Amounts
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.resource_lists import Amounts
 
 _CRITICAL: Final = 2_000_000_000
 """The node does not work without pods of this priority. A kubelet also takes them when full."""

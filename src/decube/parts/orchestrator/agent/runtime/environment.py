@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.runtime.wanted import expand, limits_of
-from decube.parts.orchestrator.resources.number_ranges import API_ADDRESS
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.agent.references import References
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _NANO: Final = 10**9
 _API: Final = {

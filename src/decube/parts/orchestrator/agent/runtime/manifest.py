@@ -10,19 +10,19 @@ from decube.kit.errors import Invalid
 from decube.kit.manifest_yaml import KUBECTL, list_items
 from decube.kit.yaml_documents import YamlError, parse_document, parse_documents
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.resources.accepting import accept
-from decube.parts.orchestrator.resources.causes import Causes
-from decube.parts.orchestrator.resources.errors import Refused
-from decube.parts.orchestrator.resources.kinds import kind_of
-from decube.parts.orchestrator.resources.metadata import begin, refuse_invalid
-from decube.parts.orchestrator.resources.options import WriteOptions
-from decube.parts.orchestrator.resources.pod_needs import needs_of
-from decube.parts.orchestrator.resources.rules.all import rules_of
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.pod_references import needs_of
+from decube.parts.orchestrator.registry.accepting import accept
+from decube.parts.orchestrator.registry.metadata import begin, refuse_invalid
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.strategies.all import rules_of
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _PODS: Final = kind_of("v1", "Pod")
 _UID_LETTERS: Final = 32

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from decube.containers.types import ContainerState
     from decube.parts.orchestrator.agent.runtime.runs import Runs
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _NANO = 10**9
 ENDED = ("Succeeded", "Failed")

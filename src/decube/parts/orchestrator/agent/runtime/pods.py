@@ -13,14 +13,14 @@ from decube.kit.errors import DecubeError, Unimplemented
 from decube.parts.orchestrator.agent.runtime.static_pods import mirrored, place_of
 from decube.parts.orchestrator.agent.runtime.wanted import UID
 from decube.parts.orchestrator.agent.runtime.worker import PodWorker
-from decube.parts.orchestrator.resources.records import is_record
+from decube.parts.orchestrator.registry.records import is_record
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes
     from decube.containers.types import ContainerState, PodState
     from decube.parts.orchestrator.agent.runtime.admission import Admission, Refusal
     from decube.parts.orchestrator.agent.runtime.node import Node
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _LOOK_S: Final = 1.0
 _States = dict[str, set[tuple[str, object]]]

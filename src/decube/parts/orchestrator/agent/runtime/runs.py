@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from decube.containers.types import ContainerState, PodState
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 FAILURES: Final = "agent.decube.io/failures"
 """The annotation of a container: how often it has ended in a row before this start."""

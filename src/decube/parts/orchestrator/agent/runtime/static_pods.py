@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.objects import Kubernetes
     from decube.parts.orchestrator.agent.runtime.manifests import Manifests
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 MIRROR: Final = "kubernetes.io/config.mirror"
 """The annotation of a mirror, with the id of the pod."""

@@ -28,8 +28,8 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     make_places,
     part_of,
 )
-from decube.parts.orchestrator.resources.local_volumes import is_local
-from decube.parts.orchestrator.schema.quantities import parse_quantity
+from decube.parts.orchestrator.model.local_volumes import is_local
+from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.references import References
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 _SPREADS: Final = {"HostToContainer": "in", "Bidirectional": "both"}
 _REFRESH_S: Final = 60.0

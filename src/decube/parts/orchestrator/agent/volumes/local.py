@@ -19,8 +19,7 @@ from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
 from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.volumes.local_plan import plan_volume
 from decube.parts.orchestrator.agent.volumes.storage import Storage
-from decube.parts.orchestrator.node_problems import ORPHANED_VOLUMES, VOLUMES_DEGRADED, Problem
-from decube.parts.orchestrator.resources.local_volumes import (
+from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
     NODE_LABEL,
     ORPHANS,
@@ -32,14 +31,15 @@ from decube.parts.orchestrator.resources.local_volumes import (
     orphans_of,
     state_of,
 )
+from decube.parts.orchestrator.node_problems import ORPHANED_VOLUMES, VOLUMES_DEGRADED, Problem
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.client.kubernetes.objects import Kubernetes
     from decube.client.kubernetes.sharing import SharedFollower
+    from decube.parts.orchestrator.model.kinds import Object
     from decube.parts.orchestrator.node_problems import NodeProblems
-    from decube.parts.orchestrator.resources.kinds import Object
 
 _VOLUMES: Final = Resource("v1", "persistentvolumes")
 _NODES: Final = Resource("v1", "nodes")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
-from decube.parts.orchestrator.resources.local_volumes import (
+from decube.parts.orchestrator.model.local_volumes import (
     State,
     VolumeRecord,
     generation_of,
@@ -16,7 +16,7 @@ from decube.parts.orchestrator.resources.local_volumes import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.resources.kinds import Object
+    from decube.parts.orchestrator.model.kinds import Object
 
 
 class VolumePlan(NamedTuple):

@@ -17,7 +17,7 @@ import msgspec
 
 from decube.kit.durable_files import replace_file, sync_directory
 from decube.parts.orchestrator.agent.mounts import mounts_in
-from decube.parts.orchestrator.resources.local_volumes import VolumeRecord
+from decube.parts.orchestrator.model.local_volumes import VolumeRecord
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -1,0 +1,161 @@
+"""Writes pods with containers for the flat API, as the equivalent Kubernetes requests would.
+
+    labels, annotations   update pods
+    node_name             create pods/binding
+    status                update pods/status
+
+These are separate writes. A change of several kinds first runs all of them as a dry run, so that a
+rejection changes nothing.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
+from decube.parts.orchestrator.apiserver.request import Target
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.binding import PODS
+from decube.parts.orchestrator.registry.deletion import check_preconditions
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.records import PHASES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from decube.access.users import User
+    from decube.model.pod_writes import PodPatch, PodReference
+    from decube.parts.orchestrator.apiserver.access import Access
+    from decube.parts.orchestrator.model.errors import Reason
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.service import Resources
+
+_STATEFUL_SETS: Final = kind_of("apps/v1", "StatefulSet")
+_MANAGER: Final = "decube-pods"
+_ERRORS: Final[Mapping[Reason, type[DecubeError]]] = {
+    "BadRequest": Invalid,
+    "Conflict": Conflict,
+    "Forbidden": Denied,
+    "Invalid": Invalid,
+    "NotFound": NotFound,
+    "RequestEntityTooLarge": Invalid,
+}
+
+
+class FlatPodWriter:
+    """The `PodWriter` of the pods part. Its methods raise `DecubeError`."""
+
+    def __init__(self, access: Access, resources: Resources, feeds: Feeds) -> None:
+        self._access = access
+        self._resources = resources
+        self._feeds = feeds
+
+    def check_record_name(self, namespace: str, name: str) -> None:
+        """Keep records from the names of a StatefulSet's pods. Other workloads generate theirs."""
+        owner, _, ordinal = name.rpartition("-")
+        if not (ordinal.isdecimal() and owner.isascii() and namespace.isascii()):
+            return
+        if self._feeds.of(_STATEFUL_SETS).cache.get(_STATEFUL_SETS.key(namespace, owner)):
+            text = f"the name {name} is reserved for the StatefulSet {owner}: choose another"
+            raise Invalid(text, field="name")
+
+    async def update(self, user: User, pod: PodReference, patch: PodPatch) -> None:
+        """Change the fields of a pod that differ from a patch."""
+        with _translated_errors():
+            self._access.check(user, Target(PODS, "update", pod.namespace, pod.name))
+            current = await self._resources.get(PODS, pod.namespace, pod.name)
+            check_preconditions(PODS, current, _conditional(pod))
+            targets = _targets_of(current, pod, patch)
+            for target in targets:
+                self._access.check(user, target)
+            for target in targets if len(targets) > 1 else ():
+                await self._write(target, pod, patch, _options(user, target, is_dry_run=True))
+            for target in targets:
+                await self._write(target, pod, patch, _options(user, target))
+                pod = pod._replace(resource_version="")
+
+    async def delete(self, user: User, pod: PodReference) -> bool:
+        """Delete a pod with its grace period and finalizers. Return whether it existed."""
+        target = Target(PODS, "delete", pod.namespace, pod.name)
+        try:
+            with _translated_errors():
+                self._access.check(user, target)
+                options = _options(user, target)
+                await self._resources.delete(PODS, *target.place, _conditional(pod), options)
+        except NotFound:
+            return False
+        return True
+
+    async def _write(
+        self, target: Target, pod: PodReference, patch: PodPatch, options: WriteOptions
+    ) -> None:
+        if target.subresource == "binding":
+            binding = {
+                "apiVersion": "v1",
+                "kind": "Binding",
+                "metadata": {
+                    "namespace": pod.namespace,
+                    "name": pod.name,
+                    **_conditional(pod).preconditions,
+                },
+                "target": {"apiVersion": "v1", "kind": "Node", "name": patch.node_name},
+            }
+            await self._resources.review_part(PODS, binding, options)
+            await self._resources.bind(target.place, binding, options)
+            return
+
+        def change(item: Object) -> Object:
+            check_preconditions(PODS, item, _conditional(pod))
+            if target.subresource == "status":
+                return {**item, "status": {**item["status"], "phase": patch.phase}}
+            return {**item, "metadata": item["metadata"] | _metadata_of(patch)}
+
+        await self._resources.update(PODS, target.place, change, options)
+
+
+def _targets_of(current: Object, pod: PodReference, patch: PodPatch) -> list[Target]:
+    """Return the requests that a patch needs. Raises `Invalid`."""
+    update = Target(PODS, "update", pod.namespace, pod.name)
+    targets = []
+    if any(current["metadata"].get(key, {}) != value for key, value in _metadata_of(patch).items()):
+        targets.append(update)
+    node = current["spec"].get("nodeName", "")
+    if patch.node_name not in (None, node):
+        if node:
+            text = f'pod {pod.name} is bound to node "{node}": replace the pod to move it'
+            raise Invalid(text, field="node_name")
+        targets.append(update._replace(verb="create", subresource="binding"))
+    if patch.phase not in (None, current["status"].get("phase")):
+        if patch.phase not in PHASES:
+            text = f"the status of a pod with containers is one of {', '.join(PHASES)}"
+            raise Invalid(text, field="status")
+        targets.append(update._replace(subresource="status"))
+    return targets
+
+
+def _metadata_of(patch: PodPatch) -> Object:
+    maps = {"labels": patch.labels, "annotations": patch.annotations}
+    return {key: dict(value) for key, value in maps.items() if value is not None}
+
+
+def _conditional(pod: PodReference) -> DeleteOptions:
+    preconditions = {"uid": pod.uid, "resourceVersion": pod.resource_version}
+    return DeleteOptions(preconditions={key: text for key, text in preconditions.items() if text})
+
+
+def _options(user: User, target: Target, *, is_dry_run: bool = False) -> WriteOptions:
+    return WriteOptions(
+        user=user, manager=_MANAGER, subresource=target.subresource, is_dry_run=is_dry_run
+    )
+
+
+@contextmanager
+def _translated_errors() -> Iterator[None]:
+    """Raise the refusals of the Kubernetes API as the errors of the flat APIs."""
+    try:
+        yield
+    except Refused as error:
+        raise _ERRORS.get(error.reason, Unavailable)(error.message) from error

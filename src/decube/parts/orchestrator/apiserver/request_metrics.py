@@ -1,0 +1,91 @@
+"""Metrics of requests, with the names and labels that dashboards for Kubernetes use."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from prometheus_client import Counter, Gauge, Histogram
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from prometheus_client import CollectorRegistry
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.apiserver.request import Target
+
+_LABELS: Final = ("verb", "group", "version", "resource", "subresource", "scope")
+_VERBS: Final = {"create": "POST", "update": "PUT"}
+_BUCKETS_S: Final = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
+
+
+class RequestMetrics:
+    """Counts requests for objects. It keeps labelled metrics, because a look-up takes longer."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._monotonic_s = clock.monotonic_s
+        self._requests = Counter(
+            "apiserver_request",
+            "Answered requests for objects of the Kubernetes API",
+            (*_LABELS, "code"),
+            registry=None,
+        )
+        self._durations = Histogram(
+            "apiserver_request_duration_seconds",
+            "Time from a request to the end of its answer, watches left out",
+            _LABELS,
+            registry=None,
+            buckets=_BUCKETS_S,
+        )
+        self._watches = Gauge(
+            "apiserver_longrunning_requests",
+            "Running watches of the Kubernetes API",
+            _LABELS,
+            registry=None,
+        )
+        self._counters: dict[tuple[tuple[str, ...], int], Counter] = {}
+        self._timers: dict[tuple[str, ...], Histogram] = {}
+
+    def add_to(self, registry: CollectorRegistry) -> None:
+        """Show the metrics with those of a registry."""
+        for metric in (self._requests, self._durations, self._watches):
+            registry.register(metric)
+
+    def count(self, target: Target, status: int, began_s: float) -> None:
+        """Count a request whose answer has been sent."""
+        labels = _labels(target)
+        self._count(labels, status)
+        self._measure(labels, began_s)
+
+    @contextmanager
+    def running(self, target: Target, status: int, began_s: float) -> Iterator[None]:
+        """Count a request whose answer is sent during the block."""
+        labels = _labels(target)
+        self._count(labels, status)
+        if target.verb == "watch":
+            with self._watches.labels(*labels).track_inprogress():
+                yield
+            return
+        yield
+        self._measure(labels, began_s)
+
+    def _count(self, labels: tuple[str, ...], status: int) -> None:
+        counter = self._counters.get((labels, status))
+        if counter is None:
+            counter = self._requests.labels(*labels, str(status))
+            self._counters[labels, status] = counter
+        counter.inc()
+
+    def _measure(self, labels: tuple[str, ...], began_s: float) -> None:
+        timer = self._timers.get(labels)
+        if timer is None:
+            timer = self._timers[labels] = self._durations.labels(*labels)
+        timer.observe(self._monotonic_s() - began_s)
+
+
+def _labels(target: Target) -> tuple[str, ...]:
+    kind = target.kind
+    scope = "resource" if target.name else "namespace" if target.namespace else "cluster"
+    verb = _VERBS.get(target.verb, target.verb.upper())
+    return verb, kind.group, kind.version, kind.resource, target.subresource, scope

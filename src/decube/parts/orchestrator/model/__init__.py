@@ -1,0 +1,1 @@
+"""The typed model of Kubernetes that all components share: kinds, objects and facts about them."""

@@ -1,0 +1,71 @@
+"""What all that deals with persistent volumes has in common."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import Object
+
+MADE_BY: Final = "pv.kubernetes.io/provisioned-by"
+WANTED_FROM: Final = "volume.kubernetes.io/storage-provisioner"
+SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
+LOCAL: Final = "decube.io/local"
+"""Makes volumes on the disks of nodes."""
+OFFERS_LOCAL: Final = "agent.decube.io/volumes"
+"""The annotation of nodes whose agents know such volumes."""
+OLD_CLASS: Final = "volume.beta.kubernetes.io/storage-class"
+"""An annotation that named the class before there was a field for it."""
+
+
+def class_of(item: Object) -> str:
+    """Return the storage class of a claim or volume, "" if it has none."""
+    annotated = item["metadata"].get("annotations", {}).get(OLD_CLASS)
+    found: str = item["spec"].get("storageClassName", "") if annotated is None else annotated
+    return found
+
+
+def is_wanted(claim: Object, provisioner: str) -> bool:
+    """Return whether a claim waits for a volume of a provisioner."""
+    wanted_from = claim["metadata"].get("annotations", {}).get(WANTED_FROM)
+    return bool(wanted_from == provisioner and not claim["spec"].get("volumeName"))
+
+
+def belongs_to(volume: Object, claim: Object) -> bool:
+    """Return whether a volume is bound to a claim. A claim can name any volume."""
+    reference = volume["spec"].get("claimRef") or {}
+    return bool(reference.get("uid") == claim["metadata"]["uid"])
+
+
+def name_for(claim: Object) -> str:
+    """Return the name of the volume that is made for a claim."""
+    return f"pvc-{claim['metadata']['uid']}"
+
+
+def volume_for(claim: Object, provisioner: str, source: Object) -> Object:
+    """Return a volume for a claim. `source` is the part of its spec that says where it is."""
+    metadata, spec = claim["metadata"], claim["spec"]
+    reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
+    reference |= {field: metadata[field] for field in ("namespace", "name", "uid")}
+    return {
+        "metadata": {"name": name_for(claim), "annotations": {MADE_BY: provisioner}},
+        "spec": {
+            "capacity": {"storage": spec["resources"]["requests"]["storage"]},
+            "accessModes": spec["accessModes"],
+            "storageClassName": spec.get("storageClassName", ""),
+            "persistentVolumeReclaimPolicy": "Delete",
+            "claimRef": reference,
+            **source,
+        },
+    }
+
+
+def is_left(volume: Object, provisioner: str) -> bool:
+    """Return whether a volume of a provisioner has to go, because its claim is gone."""
+    metadata = volume["metadata"]
+    return bool(
+        metadata.get("annotations", {}).get(MADE_BY) == provisioner
+        and volume.get("status", {}).get("phase") == "Released"
+        and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
+        and not metadata.get("deletionTimestamp")
+    )

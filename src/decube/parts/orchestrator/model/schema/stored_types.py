@@ -1,0 +1,132 @@
+"""Types that check stored objects against the schema, at the speed of msgspec's decoder.
+
+They accept everything that the API stores, and fields of other releases. They reject wrong types,
+malformed quantities and times, and the absence of fields that the API always writes and that
+other objects' controllers or requests rely on.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import cache
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from decube.kit.errors import Invalid
+from decube.model.label_selector import read_selector
+from decube.parts.orchestrator.model.schema.types import Field, fields_of
+
+
+class _JsonSchema(msgspec.Struct, rename="camel", gc=False):
+    """The structure of a custom kind's schema. It is recursive, so it is not generated."""
+
+    type: str = ""
+    required: tuple[str, ...] = ()
+    properties: dict[str, _JsonSchema] = {}
+    items: _JsonSchema | tuple[_JsonSchema, ...] = ()
+    additional_properties: _JsonSchema | bool = False
+    all_of: tuple[_JsonSchema, ...] = ()
+    any_of: tuple[_JsonSchema, ...] = ()
+    one_of: tuple[_JsonSchema, ...] = ()
+
+
+_QUANTITY: Final = r"^[+-]?(?:\d+\.?\d*|\.\d+)(?:[numkMGTPE]|[KMGTPE]i|[eE][+-]?\d+)?\Z"
+_TIME: Final = Annotated[datetime, msgspec.Meta(tz=True)]
+_FIXED_TYPES: Final[dict[str, Any]] = {
+    "string": str,
+    "bool": bool,
+    "int32": Annotated[int, msgspec.Meta(ge=-(2**31), lt=2**31)],
+    "int64": Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)],
+    "float64": float,
+    "bytes": Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9+/=\r\n]*\Z")],
+    "quantity": Annotated[str, msgspec.Meta(pattern=_QUANTITY)],
+    "int-or-string": int | str,
+    "time": _TIME | None,
+    "micro-time": _TIME | None,
+    "duration": str,
+    "raw": msgspec.Raw,
+    "apiextensions/v1.JSONSchemaProps": _JsonSchema,
+}
+_ADMISSION: Final = "admissionregistration/v1."
+_RULE: Final = ("apiGroups", "apiVersions", "operations", "resources")
+_WEBHOOK: Final = ("name", "clientConfig", "admissionReviewVersions", "sideEffects")
+_REQUIRED: Final = {
+    "meta/v1.OwnerReference": ("apiVersion", "kind", "name"),
+    "apiextensions/v1.CustomResourceDefinition": ("status",),
+    "apiextensions/v1.CustomResourceDefinitionSpec": ("group", "names", "scope", "versions"),
+    "apiextensions/v1.CustomResourceDefinitionStatus": ("acceptedNames",),
+    "core/v1.Node": ("status",),
+    "core/v1.PersistentVolumeSpec": ("accessModes", "capacity", "volumeMode"),
+    "core/v1.LimitRangeItem": ("type",),
+    "scheduling/v1.PriorityClass": ("value",),
+    "core/v1.Taint": ("key", "effect"),
+    "core/v1.NodeCondition": ("status",),
+    "core/v1.NodeAddress": ("address",),
+    "core/v1.PodCondition": ("status",),
+    f"{_ADMISSION}RuleWithOperations": _RULE,
+    f"{_ADMISSION}NamedRuleWithOperations": _RULE,
+    f"{_ADMISSION}MutatingWebhook": _WEBHOOK,
+    f"{_ADMISSION}ValidatingWebhook": _WEBHOOK,
+    f"{_ADMISSION}MutatingAdmissionPolicySpec": ("matchConstraints",),
+    f"{_ADMISSION}ValidatingAdmissionPolicySpec": ("matchConstraints",),
+    f"{_ADMISSION}MutatingAdmissionPolicyBindingSpec": ("policyName",),
+    f"{_ADMISSION}ValidatingAdmissionPolicyBindingSpec": ("policyName",),
+}
+"""Required fields in addition to each `spec` and to the keys of list items."""
+
+
+class _AdmissionSelector(msgspec.Struct, rename="camel"):
+    """A selector that admission evaluates for every request."""
+
+    match_labels: dict[str, str] = {}
+    match_expressions: list[dict[str, Any]] = []
+
+    def __post_init__(self) -> None:
+        try:
+            read_selector(msgspec.to_builtins(self))
+        except Invalid as error:
+            raise ValueError(error.message) from error
+
+
+@cache
+def stored_type(struct: str, list_key: str = "") -> type[msgspec.Struct]:
+    """Return the type of a struct, or of the items of a list that `list_key` identifies."""
+    fields: list[Any] = []
+    for name, field in fields_of(struct).items():
+        value_type = _value_type(field.type, field.patch_merge_key)
+        if struct.startswith(_ADMISSION) and field.type == "meta/v1.LabelSelector":
+            value_type = _AdmissionSelector
+        elif name == "inlineVolumeSpec":  # unlike the spec of a volume, it has no defaults
+            value_type = dict[str, msgspec.Raw]
+        is_key = name in ("spec", list_key) and not (field.is_omitted or field.is_pointer)
+        if is_key or name in _REQUIRED.get(struct, ()):
+            fields.append((_attribute(name), value_type))
+        else:
+            optional_type = value_type | None if _can_be_null(name, field) else value_type
+            fields.append((_attribute(name), optional_type, None))
+    names = {_attribute(name): name for name in fields_of(struct)}
+    return msgspec.defstruct(struct, fields, kw_only=True, gc=False, rename=names)
+
+
+def _attribute(name: str) -> str:
+    return "".join(char if char.isalnum() else "_" for char in name)
+
+
+def _can_be_null(name: str, field: Field) -> bool:
+    """Return whether the API stores `null` for a field without a value."""
+    is_collection = field.type.startswith(("[]", "map ", "message ", "bytes"))
+    is_nullable = not field.is_omitted and (is_collection or field.is_pointer)
+    return field.type != "raw" and (is_nullable or name == "managedFields")
+
+
+def _value_type(name: str, list_key: str = "") -> Any:  # noqa: ANN401 - a type for msgspec
+    name = name.removeprefix("message ")
+    if name.startswith("[]"):
+        return list[_value_type(name[2:], list_key)]  # type: ignore[misc]
+    if name.startswith("map "):
+        # Go writes a missing list as `null`.
+        value_type = _value_type(name[4:])
+        is_nullable = name[4:].startswith(("[]", "message ", "bytes"))
+        return dict[str, value_type | None if is_nullable else value_type]  # type: ignore[misc]
+    return _FIXED_TYPES[name] if name in _FIXED_TYPES else stored_type(name, list_key)

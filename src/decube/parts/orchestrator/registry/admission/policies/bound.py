@@ -1,0 +1,77 @@
+"""Policies with their bindings, prepared for matching."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.admission.matching import Match
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.registry.known import Known
+
+_VERSION: Final = "admissionregistration.k8s.io/v1"
+_ALL: Final = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"]}
+
+
+class Policy(NamedTuple):
+    """A policy, and for which requests it and each of its bindings are."""
+
+    source: Object
+    match: Match
+    bindings: list[tuple[Object, Match]]
+
+    @property
+    def name(self) -> str:
+        """Its name, as in messages."""
+        return str(self.source["metadata"]["name"])
+
+    @property
+    def is_strict(self) -> bool:
+        """Whether a request is refused if the policy fails."""
+        return bool(self.source["spec"].get("failurePolicy") != "Ignore")
+
+    @property
+    def variables(self) -> tuple[tuple[str, str], ...]:
+        """The variables that it defines, each with its expression."""
+        found = self.source["spec"].get("variables") or ()
+        return tuple((one["name"], one["expression"]) for one in found)
+
+
+class BoundPolicies:
+    """The policies of a kind that have bindings, by name."""
+
+    def __init__(self, kind: str, known: Known) -> None:
+        self._kind = kind_of(_VERSION, kind)
+        self._binding_kind = kind_of(_VERSION, f"{kind}Binding")
+        self._known = known
+        self._seen: tuple[list[Object], list[Object]] = ([], [])
+        self._policies: list[Policy] = []
+
+    async def all(self) -> list[Policy]:
+        """Return all policies. They are prepared again only after a change."""
+        policies = await self._known.all(self._kind)
+        bindings = await self._known.all(self._binding_kind)
+        if policies is not self._seen[0] or bindings is not self._seen[1]:
+            self._policies = list(_prepared(policies, bindings))
+            self._seen = (policies, bindings)
+        return self._policies
+
+
+def _prepared(policies: list[Object], bindings: list[Object]) -> Iterator[Policy]:
+    for policy in policies:
+        own = [one for one in bindings if one["spec"]["policyName"] == policy["metadata"]["name"]]
+        if own:
+            chosen = policy["spec"]["matchConstraints"]
+            matches = [one["spec"].get("matchResources") or {} for one in own]
+            yield Policy(
+                policy,
+                Match(chosen.get("resourceRules") or (), chosen),
+                [
+                    (one, Match(match.get("resourceRules") or (_ALL,), match))
+                    for one, match in zip(own, matches, strict=True)
+                ],
+            )

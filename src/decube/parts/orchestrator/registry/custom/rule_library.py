@@ -1,0 +1,213 @@
+"""Kubernetes' types for CEL: quantities, versions, URLs, addresses and formats of names.
+
+The interpreter cannot hold objects of Python, so a value of such a type is a map. It is canonical,
+so `==` compares meanings. A function raises `ValueError` for a text that it cannot read.
+"""
+
+from __future__ import annotations
+
+import re
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import parse_qs, quote, urlsplit
+
+from cel_expr_python import cel
+
+from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.registry import formats
+from decube.parts.orchestrator.registry.custom.value_formats import readable_by
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+Value = dict[str, Any]
+ANY, BOOL, INT, TEXT = cel.Type.DYN, cel.Type.BOOL, cel.Type.INT, cel.Type.STRING
+LIST: Final = cel.Type.List(ANY)
+MAP: Final = cel.Type.Map(TEXT, ANY)
+_NANO: Final = 10**9
+_NUMBER: Final = "(0|[1-9][0-9]*)"
+_WORDS: Final = r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*"
+_VERSION: Final = re.compile(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(?:-({_WORDS}))?(?:\+{_WORDS})?")
+_FORMATS: Final[dict[str, Callable[[str], str]]] = {
+    "dns1123Label": formats.dns_label,
+    "dns1123Subdomain": formats.subdomain,
+    "dns1035Label": formats.service_label,
+    "qualifiedName": formats.qualified_name,
+    "labelValue": formats.label_value,
+}
+
+
+def function(
+    name: str,
+    answer: cel.Type,
+    body: Callable[..., Any],
+    *parameters: cel.Type,
+    is_member: bool = True,
+) -> cel.FunctionDecl:
+    """Return a function of Kubernetes that CEL itself does not have."""
+    overload = cel.Overload(
+        f"kubernetes_{name}_{'member' if is_member else 'free'}_{len(parameters)}",
+        return_type=answer,
+        parameters=list(parameters),
+        is_member=is_member,
+        impl=body,
+    )
+    return cel.FunctionDecl(name, [overload])
+
+
+def functions() -> Iterator[cel.FunctionDecl]:
+    """Return the functions that make and examine such values."""
+    for name, test, reader in (
+        ("quantity", "isQuantity", _quantity),
+        ("semver", "isSemver", _version),
+        ("url", "isURL", _url),
+        ("ip", "isIP", _ip),
+        ("cidr", "isCIDR", _cidr),
+    ):
+        yield function(name, MAP, reader, TEXT, is_member=False)
+        yield function(test, BOOL, readable_by(reader), TEXT, is_member=False)
+    for name in _FORMATS:
+        yield function(f"format.{name}", MAP, _constant({"format": name}), is_member=False)
+    yield function(
+        "ip.isCanonical", BOOL, lambda text: _ip(text)["ip"] == text, TEXT, is_member=False
+    )
+    for name, (answer, body) in _PROPERTIES.items():
+        yield function(name, answer, body, MAP)
+    for name, (answer, combine) in _OPERATIONS.items():
+        yield function(name, answer, combine, MAP, ANY)
+
+
+def _constant(value: Value) -> Callable[[], Value]:
+    return lambda: value
+
+
+def _quantity(text: str) -> Value:
+    return {"nano": str(parse_quantity(text).nano)}  # it can exceed 64 bits
+
+
+def _nano(value: Value | int) -> int:
+    return value * _NANO if isinstance(value, int) else int(value["nano"])
+
+
+def _is_integer(value: Value) -> bool:
+    return not _nano(value) % _NANO and abs(_nano(value)) // _NANO < 1 << 63
+
+
+def _as_integer(value: Value) -> int:
+    if not _is_integer(value):
+        raise ValueError("cannot convert value to integer")
+    return _nano(value) // _NANO
+
+
+def _version(text: str) -> Value:
+    found = _VERSION.fullmatch(text)
+    if found is None:
+        raise ValueError(f"{text!r} is not a semantic version")
+    return {"numbers": [int(found[place]) for place in (1, 2, 3)], "before": found[4] or ""}
+
+
+def _order(value: Value) -> tuple[object, ...]:
+    """Return what sorts quantities, or versions: a release is after its previews."""
+    if "nano" in value:
+        return (_nano(value),)
+    words = value["before"].split(".")
+    previews = [(0, int(word), "") if word.isdecimal() else (1, 0, word) for word in words]
+    return (list(value["numbers"]), not value["before"], previews)
+
+
+def _compare(first: Value, second: Value) -> int:
+    return (_order(first) > _order(second)) - (_order(first) < _order(second))
+
+
+def _url(text: str) -> Value:
+    found = urlsplit(text)
+    if not (found.scheme or text.startswith("/")) or " " in found.netloc:
+        raise ValueError(f"{text!r} is neither an absolute URL nor an absolute path")
+    return {
+        "scheme": found.scheme,
+        "host": found.netloc.rpartition("@")[2],
+        "hostname": found.hostname or "",
+        "port": "" if found.port is None else str(found.port),
+        "path": quote(found.path, safe="/%:@!$&'()*+,;="),
+        "query": found.query,
+    }
+
+
+def _ip(text: str) -> Value:
+    found = ip_address(text)
+    if "%" in text or getattr(found, "ipv4_mapped", None):
+        raise ValueError(f"{text!r} has a zone, or is an IPv4 address in the form of IPv6")
+    return {"ip": str(found)}
+
+
+def _cidr(text: str) -> Value:
+    address, _, length = text.partition("/")
+    if not length.isdecimal():
+        raise ValueError(f"{text!r} lacks the length of its prefix")
+    return {"cidr": str(ip_interface(f"{_ip(address)['ip']}/{length}"))}
+
+
+def _address(value: Value) -> IPv4Address | IPv6Address:
+    return ip_address(value["ip"])
+
+
+def _is_global(value: Value) -> bool:
+    found = _address(value)
+    is_special = found.is_unspecified or found.is_loopback or found.is_link_local
+    return not (is_special or found.is_multicast or value["ip"] == "255.255.255.255")
+
+
+def _contains(whole: Value, part: Value) -> bool:
+    """Return whether a range has an address, or another range."""
+    outer = ip_interface(whole["cidr"]).network
+    inner = ip_interface(part.get("cidr") or part["ip"]).network
+    return inner.network_address in outer and inner.prefixlen >= outer.prefixlen
+
+
+def _validate(form: Value, text: str) -> Value:
+    fault = _FORMATS[form["format"]](text)
+    return {"faults": [fault] if fault else []}
+
+
+_PROPERTIES: Final[dict[str, tuple[cel.Type, Callable[[Value], Any]]]] = {
+    "sign": (INT, lambda value: _compare(value, {"nano": "0"})),
+    "isInteger": (BOOL, _is_integer),
+    "asInteger": (INT, _as_integer),
+    "asApproximateFloat": (cel.Type.DOUBLE, lambda value: _nano(value) / _NANO),
+    "major": (INT, lambda value: value["numbers"][0]),
+    "minor": (INT, lambda value: value["numbers"][1]),
+    "patch": (INT, lambda value: value["numbers"][2]),
+    "getScheme": (TEXT, lambda value: value["scheme"]),
+    "getHost": (TEXT, lambda value: value["host"]),
+    "getHostname": (TEXT, lambda value: value["hostname"]),
+    "getPort": (TEXT, lambda value: value["port"]),
+    "getEscapedPath": (TEXT, lambda value: value["path"]),
+    "getQuery": (MAP, lambda value: parse_qs(value["query"], keep_blank_values=True)),
+    "family": (INT, lambda value: _address(value).version),
+    "isUnspecified": (BOOL, lambda value: _address(value).is_unspecified),
+    "isLoopback": (BOOL, lambda value: _address(value).is_loopback),
+    "isLinkLocalUnicast": (BOOL, lambda value: _address(value).is_link_local),
+    "isGlobalUnicast": (BOOL, _is_global),
+    "ip": (MAP, lambda value: {"ip": str(ip_interface(value["cidr"]).ip)}),
+    "masked": (MAP, lambda value: {"cidr": str(ip_interface(value["cidr"]).network)}),
+    "prefixLength": (INT, lambda value: ip_interface(value["cidr"]).network.prefixlen),
+    # The answer of `validate` stands for an optional list.
+    "hasValue": (BOOL, lambda value: bool(value["faults"])),
+    "value": (LIST, lambda value: value["faults"]),
+}
+_OPERATIONS: Final[dict[str, tuple[cel.Type, Callable[[Value, Any], Any]]]] = {
+    "compareTo": (INT, _compare),
+    "isGreaterThan": (BOOL, lambda first, second: _compare(first, second) > 0),
+    "isLessThan": (BOOL, lambda first, second: _compare(first, second) < 0),
+    "add": (MAP, lambda first, second: {"nano": str(_nano(first) + _nano(second))}),
+    "sub": (MAP, lambda first, second: {"nano": str(_nano(first) - _nano(second))}),
+    "containsIP": (
+        BOOL,
+        lambda whole, one: _contains(whole, _ip(one) if isinstance(one, str) else one),
+    ),
+    "containsCIDR": (
+        BOOL,
+        lambda whole, one: _contains(whole, _cidr(one) if isinstance(one, str) else one),
+    ),
+    "validate": (MAP, _validate),
+}

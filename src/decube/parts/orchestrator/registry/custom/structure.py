@@ -1,0 +1,180 @@
+"""Checks the schemas of definitions: they must be structural, and contain only what is supported.
+
+A schema is structural if it names the type of each value outside of `allOf`, `anyOf`, `oneOf` and
+`not`. So unknown fields can be left out, and defaults set, without looking at alternatives.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.kit.document_limits import TooLarge, abridged
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.model.schema.values import WrongType
+from decube.parts.orchestrator.registry.custom.alternatives import check_alternatives
+from decube.parts.orchestrator.registry.custom.checking import Checker
+from decube.parts.orchestrator.registry.custom.list_types import check_list_type
+from decube.parts.orchestrator.registry.custom.rule_definitions import RULES, check_rule_fields
+from decube.parts.orchestrator.registry.custom.schemas import IDENTITY, Schema, read_value
+from decube.parts.orchestrator.registry.custom.value_formats import REFUSED, plain_name
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.kinds import Object
+
+_TYPES: Final = frozenset({"string", "number", "integer", "boolean", "array", "object"})
+_UNSUPPORTED: Final = (
+    "id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"
+)  # fmt: skip
+_WHERE: Final = {
+    "root": "at the root",
+    "item": "for specified array items",
+    "field": "for specified object fields",
+}
+_DEPTH_MAX: Final = 100
+
+
+def check_schema(schema: Object, path: str, causes: Causes) -> None:
+    """Check the schema of a version."""
+    found = Causes()
+    if schema.get("nullable"):
+        found.forbidden(f"{path}.nullable", "nullable cannot be true at the root")
+    _check(schema, path, "root", found)
+    causes += sorted(found, key=str)
+
+
+def _check(schema: Object, path: str, level: str, causes: Causes, depth: int = 0) -> None:
+    if depth > _DEPTH_MAX:
+        causes.forbidden(path, f"a schema can have at most {_DEPTH_MAX} levels")
+        return
+    path = abridged(path)
+    _check_support(schema, path, causes)
+    _check_type(schema, path, level, causes)
+    _check_map(schema, path, level, causes)
+    check_list_type(schema, path, causes)
+    check_alternatives(schema, schema, path, path, causes)
+    if level == "root" or schema.get("x-kubernetes-embedded-resource"):
+        _check_identity(schema, path, level, causes)
+    if "default" in schema:
+        _check_default(schema, path, level, causes)
+    for place, inner, kind in _parts(schema, path):
+        if not (level == "root" and place == f"{path}.properties[metadata]"):
+            _check(inner, place, kind, causes, depth + 1)
+
+
+def _parts(schema: Object, path: str) -> Iterator[tuple[str, Object, str]]:
+    for name, inner in schema.get("properties", {}).items():
+        yield f"{path}.properties[{name}]", inner, "field"
+    if isinstance(schema.get("items"), dict):
+        yield f"{path}.items", schema["items"], "item"
+    if isinstance(schema.get("additionalProperties"), dict):
+        yield f"{path}.additionalProperties", schema["additionalProperties"], "field"
+
+
+def _check_support(schema: Object, path: str, causes: Causes) -> None:
+    """Refuse what Kubernetes or this server does not support."""
+    for name in _UNSUPPORTED:
+        if schema.get(name):
+            causes.forbidden(f"{path}.{name}", f"{name} is not supported")
+    if schema.get("uniqueItems"):
+        text = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
+        causes.forbidden(f"{path}.uniqueItems", text)
+    if isinstance(schema.get("items"), list):
+        causes.forbidden(f"{path}.items", "items must be a schema object and not an array")
+    check_rule_fields(schema.get(RULES, []), path, causes)
+    name = schema.get("format", "")
+    if plain_name(name) in REFUSED:
+        causes.forbidden(f"{path}.format", f"this server does not support the format {name}")
+
+
+def _check_type(schema: Object, path: str, level: str, causes: Causes) -> None:
+    kind, field = schema.get("type", ""), f"{path}.type"
+    is_either = schema.get("x-kubernetes-int-or-string")
+    keeps = schema.get("x-kubernetes-preserve-unknown-fields")
+    if kind and kind not in _TYPES:
+        causes.unsupported(field, kind, _TYPES)
+    if keeps is False:
+        name = f"{path}.x-kubernetes-preserve-unknown-fields"
+        causes.invalid(name, keeps, "must be true or undefined")
+    if keeps and is_either:
+        text = "must be false if x-kubernetes-int-or-string is true"
+        causes.invalid(f"{path}.x-kubernetes-preserve-unknown-fields", keeps, text)
+    if schema.get("x-kubernetes-embedded-resource") and kind != "object":
+        text = "must be object if x-kubernetes-embedded-resource is true"
+        if kind:
+            causes.invalid(field, kind, text)
+        else:
+            causes.required(field, text)
+    elif not kind and not is_either and not keeps:
+        causes.required(field, f"must not be empty {_WHERE[level]}")
+    if level == "root" and kind not in ("", "object"):
+        causes.invalid(field, kind, "must be object at the root")
+    if kind == "array" and not schema.get("items"):
+        causes.required(f"{path}.items", "must be specified")
+
+
+def _check_map(schema: Object, path: str, level: str, causes: Causes) -> None:
+    field, extra = f"{path}.additionalProperties", schema.get("additionalProperties")
+    if extra is not None and level == "root":
+        causes.forbidden(field, "must not be used at the root")
+    if extra not in (None, True) and schema.get("properties"):
+        causes.forbidden(field, "additionalProperties and properties are mutual exclusive")
+    relation = schema.get("x-kubernetes-map-type")
+    if relation is None:
+        return
+    kind, text = schema.get("type"), "must be object if x-kubernetes-map-type is specified"
+    if not kind:
+        causes.required(f"{path}.type", text)
+    elif kind != "object":
+        causes.invalid(f"{path}.type", kind, text)
+    if relation not in ("atomic", "granular"):
+        causes.unsupported(f"{path}.x-kubernetes-map-type", relation, ["atomic", "granular"])
+
+
+def _check_identity(schema: Object, path: str, level: str, causes: Causes) -> None:
+    """Check what a schema says about fields that all objects have."""
+    fields = schema.get("properties", {})
+    for name in ("kind", "apiVersion"):
+        if name in fields and fields[name].get("type") != "string":
+            kind = fields[name].get("type", "")
+            causes.invalid(f"{path}.properties[{name}].type", kind, "must be string")
+    metadata, field = fields.get("metadata"), f"{path}.properties[metadata]"
+    if metadata is not None and metadata.get("type") != "object":
+        causes.invalid(f"{field}.type", metadata.get("type", ""), "must be object")
+    if metadata is not None and level == "root":
+        others = metadata.keys() - {"type", "properties", "description"}
+        if others or metadata.get("properties", {}).keys() - {"name", "generateName"}:
+            text = (
+                "must not specify anything other than name and generateName, but metadata is "
+                "implicitly specified"
+            )
+            causes.forbidden(field, text)
+    if level == "root":
+        for name in IDENTITY:
+            if "default" in fields.get(name, {}):
+                text = f"must not be set in top-level {name}"
+                causes.forbidden(f"{path}.properties[{name}].default", text)
+
+
+def _check_default(schema: Object, path: str, level: str, causes: Causes) -> None:
+    """Check that a default is valid by its own schema."""
+    value: Any = schema["default"]
+    field, unknown = f"{path}.default", Unknown()
+    if level == "root":
+        causes.forbidden(field, "must not be set at the root")
+        return
+    if value is None:
+        return
+    try:
+        read_value(value, Schema(schema), unknown)
+    except TooLarge as error:
+        causes.forbidden(field, str(error))
+        return
+    except WrongType as error:
+        causes.invalid(field, value, f"must result in valid metadata: {error}")
+        return
+    if unknown.paths:
+        causes.invalid(field, value, "must not have unknown fields")
+    Checker(causes, field).check(value, schema)

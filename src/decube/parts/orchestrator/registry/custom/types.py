@@ -1,0 +1,112 @@
+"""The type of a custom kind: what its definition says about the objects of one version."""
+
+from __future__ import annotations
+
+import hashlib
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from decube.kit.document_limits import TooLarge
+from decube.kit.offload import HUGE
+from decube.parts.orchestrator.model.schema.types import META
+from decube.parts.orchestrator.model.schema.values import WrongType
+from decube.parts.orchestrator.registry.custom.costs import cost_of
+from decube.parts.orchestrator.registry.custom.custom_rules import CustomRules
+from decube.parts.orchestrator.registry.custom.schemas import Schema, read_object
+from decube.parts.orchestrator.registry.patches.managed.comparing import ObjectType
+from decube.parts.orchestrator.registry.patches.managed.shapes import WHOLE, Shape, shape_of
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.schema.reading import Unknown
+    from decube.parts.orchestrator.registry.strategies.base import Rules
+
+_ALL: Final = b'{"x-kubernetes-preserve-unknown-fields":true}'
+
+
+class Column(msgspec.Struct, frozen=True, rename="camel"):
+    """A column that `kubectl get` shows."""
+
+    name: str
+    type: str
+    json_path: str
+    format: str = ""
+    description: str = ""
+    priority: int = 0
+
+
+class Scale(msgspec.Struct, frozen=True, rename="camel"):
+    """Where the numbers of the subresource `scale` are."""
+
+    spec_replicas_path: str
+    status_replicas_path: str
+    label_selector_path: str = ""
+
+
+class Conversion(msgspec.Struct, frozen=True):
+    """The webhook that converts objects between versions, and the version that is stored."""
+
+    stored: str
+    webhook: dict[str, Any]
+
+
+class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True):
+    """The type of one version. `definition` is the name of the object that defines it."""
+
+    definition: str
+    schema_text: msgspec.Raw = msgspec.Raw(_ALL)
+    has_status: bool = False
+    scale: Scale | None = None
+    columns: tuple[Column, ...] = ()
+    selectable: tuple[str, ...] = ()
+    """The fields by which lists can select, such as `spec.color`."""
+    is_terminating: bool = False
+    conversion: Conversion | None = None
+    """What converts objects; None if the versions differ only in their names."""
+    warning: str = ""
+    """What clients are warned of if the version is deprecated."""
+
+    @cached_property
+    def schema(self) -> Schema:
+        """The schema. Most kinds of a large project are never used."""
+        return Schema(msgspec.json.decode(self.schema_text))
+
+    @cached_property
+    def cost(self) -> int:
+        """The factor by which the schema multiplies the work for an object."""
+        try:
+            return cost_of(self.schema)
+        except (TooLarge, WrongType):  # an object that needs this default is rejected
+            return HUGE
+
+    @property
+    def is_prepared(self) -> bool:
+        """Whether `prepare` has been called."""
+        return "cost" in vars(self)
+
+    def prepare(self) -> None:
+        """Compute all that walks the whole schema, and compile its patterns."""
+        _ = self.schema.has_rules, self.schema.has_defaults, self.managed, self.cost
+
+    @cached_property
+    def digest(self) -> str:
+        """What changes with the schema."""
+        return hashlib.sha256(self.schema_text).hexdigest()
+
+    @cached_property
+    def rules(self) -> Rules:
+        """The rules of the objects."""
+        return CustomRules(self)
+
+    @cached_property
+    def managed(self) -> ObjectType:
+        """Which fields can have managers."""
+        known = {"apiVersion": WHOLE, "kind": WHOLE, "metadata": shape_of(META)}
+        shape = self.schema.shape
+        return ObjectType(Shape(lambda: {**shape.fields, **known}, shape.items), {"metadata": {}})
+
+    def read(self, sent: Object, unknown: Unknown) -> Object:
+        """Return an object in the form in which it is stored. Raises `WrongType`."""
+        return read_object({"metadata": {}, **sent}, self.schema, unknown)

@@ -1,0 +1,110 @@
+"""What an object uses of a quota, and which quotas count it.
+
+`count/RESOURCE` counts all objects of a kind. A pod that has ended uses nothing else, and a
+record of the flat API nothing at all.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
+from decube.parts.orchestrator.model.resource_lists import (
+    Amounts,
+    added,
+    amounts_of_pod,
+    read_amounts,
+)
+from decube.parts.orchestrator.registry.records import is_record
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+
+QUOTAS: Final = kind_of("v1", "ResourceQuota")
+PODS: Final = kind_of("v1", "Pod")
+CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
+SERVICES: Final = kind_of("v1", "Service")
+ONE: Final = parse_quantity("1")
+_NONE: Final = Quantity(0)
+_OLD_NAMES: Final = frozenset(
+    {"configmaps", "replicationcontrollers", "resourcequotas", "secrets", "services"}
+)
+"""Kinds that are also counted by their names alone."""
+_COMPUTED: Final = ("cpu", "memory", "ephemeral-storage")
+_OF_PODS: Final = frozenset(
+    {"pods", "count/pods", *_COMPUTED}
+    | {f"{side}.{name}" for side in ("requests", "limits") for name in _COMPUTED}
+)
+_ENDED: Final = ("Failed", "Succeeded")
+
+
+def counts_of(kind: ResourceKind) -> Amounts:
+    """Return what each object of a kind uses."""
+    counts = {f"count/{kind.title}": ONE}
+    return {**counts, kind.title: ONE} if kind.title in _OLD_NAMES else counts
+
+
+def usage_of(kind: ResourceKind, item: Object, now: datetime) -> Amounts:
+    """Return all that an object uses."""
+    found = counts_of(kind)
+    if kind is PODS:
+        return {} if is_record(item) else found | _usage_of_pod(item, now)
+    if kind is SERVICES:
+        return found | _usage_of_service(item["spec"])
+    if kind is CLAIMS:
+        size = read_amounts(item["spec"].get("resources", {}).get("requests")).get("storage", _NONE)
+        of_all = {"persistentvolumeclaims": ONE, "requests.storage": size}
+        name = item["spec"].get("storageClassName")
+        of_class = {
+            f"{name}.storageclass.storage.k8s.io/{key}": amount
+            for key, amount in (of_all.items() if name else ())
+        }
+        return found | of_all | of_class
+    return found
+
+
+def concerned(kind: ResourceKind, hard: dict[str, str], usage: Amounts) -> list[str]:
+    """Return the names in a quota that an object of a kind can use."""
+    if kind is not PODS:
+        return sorted(hard.keys() & usage.keys())
+    return sorted(
+        name
+        for name in hard
+        if name in _OF_PODS
+        or name.startswith("hugepages-")
+        or (name.startswith("requests.") and name != "requests.storage")
+    )
+
+
+def _usage_of_service(spec: Object) -> Amounts:
+    kind, ports = spec.get("type"), spec.get("ports", [])
+    if spec.get("allocateLoadBalancerNodePorts") is False:
+        ports = [port for port in ports if port.get("nodePort")]
+    has_ports = kind in ("NodePort", "LoadBalancer")
+    return {
+        "services.nodeports": parse_quantity(str(len(ports))) if has_ports else _NONE,
+        "services.loadbalancers": ONE if kind == "LoadBalancer" else _NONE,
+    }
+
+
+def _usage_of_pod(pod: Object, now: datetime) -> Amounts:
+    metadata, spec = pod["metadata"], pod["spec"]
+    if pod.get("status", {}).get("phase") in _ENDED:
+        return {}
+    if end := metadata.get("deletionTimestamp"):
+        grace = timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
+        if now > datetime.fromisoformat(end) + grace:
+            return {}
+    found: Amounts = {"pods": ONE}
+    overhead = read_amounts(spec.get("overhead"))
+    requests = added(amounts_of_pod(spec, "requests"), overhead)
+    for name, amount in requests.items():
+        found[f"requests.{name}"] = amount
+        if name in _COMPUTED or name.startswith("hugepages-"):
+            found[name] = amount
+    for name, amount in amounts_of_pod(spec, "limits").items():
+        if name in _COMPUTED:
+            found[f"limits.{name}"] = added({name: amount}, {name: overhead.get(name, _NONE)})[name]
+    return found

@@ -1,0 +1,370 @@
+"""Creates, reads, changes and deletes objects.
+
+Each write is one transaction that compares the revision of the object, so it changes exactly the
+version that it was computed from. An object in a namespace is created only while that exists.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.kit.offload import offload
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.kinds import built_in_kinds
+from decube.parts.orchestrator.registry.accepting import accept
+from decube.parts.orchestrator.registry.admission.nodes import check_node
+from decube.parts.orchestrator.registry.admission.priorities import CLASSES
+from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
+from decube.parts.orchestrator.registry.admission.reviews import Reviews
+from decube.parts.orchestrator.registry.batches import change_many
+from decube.parts.orchestrator.registry.binding import bind
+from decube.parts.orchestrator.registry.creation import Creation
+from decube.parts.orchestrator.registry.custom.rule_checks import RuleChecks
+from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
+from decube.parts.orchestrator.registry.deletion import Deletion, is_finished
+from decube.parts.orchestrator.registry.expiry import Expiry
+from decube.parts.orchestrator.registry.full_store import (
+    advances_deletion,
+    delete_contents,
+    require_removable,
+)
+from decube.parts.orchestrator.registry.metadata import carry_over, check_change, refuse_invalid
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions, options_object
+from decube.parts.orchestrator.registry.patches.managed.tracking import is_unchanged, track_update
+from decube.parts.orchestrator.registry.quotas.usage import QUOTAS
+from decube.parts.orchestrator.registry.reservations import released, reserve
+from decube.parts.orchestrator.registry.rows import decode, encode_change, limited, read_row
+from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_VALUES
+from decube.parts.orchestrator.registry.swapping import Besides, swap
+from decube.parts.orchestrator.registry.unreadable import require_readable
+from decube.parts.orchestrator.registry.versioned_store import as_written, has_old_rows, store_of
+from decube.parts.orchestrator.registry.weights import weight_of
+from decube.store.types import Delete, KeyRange, Put, RangeRequest
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from decube.kit.clock import Clock
+    from decube.kit.ids import Ids
+    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.registry.batches import Update
+    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.node_leases import NodeLeases
+    from decube.store.protocol import Store
+    from decube.store.types import KeyValue, Operation, Revision
+
+_ATTEMPTS_MAX: Final = 8
+_PERMANENT: Final = {
+    **{
+        ("namespaces", name): "this namespace may not be deleted"
+        for name in ("default", "kube-public", "kube-system")
+    },
+    **{
+        (CLASSES.title, name): "this is a system priority class and cannot be deleted"
+        for name in SYSTEM_VALUES
+    },
+}
+_SERVER: Final = WriteOptions()
+
+
+class Resources:
+    """The objects of the Kubernetes API."""
+
+    def __init__(
+        self,
+        store: Store,
+        clock: Clock,
+        ids: Ids,
+        leases: NodeLeases | None = None,
+        known: Known | None = None,
+    ) -> None:
+        self._store = store
+        self._leases = leases
+        self._known = known
+        self._clock = clock
+        self._expiry = Expiry(store, clock)
+        process = RuleProcess()
+        self._rule_checks = RuleChecks(process)
+        self._reviews = Reviews(known, process)
+        self._deletion = Deletion(store, clock, known)
+        self._creation = Creation(
+            store,
+            clock,
+            ids,
+            known=known,
+            reviews=self._reviews,
+            rule_checks=self._rule_checks,
+            expiry=self._expiry,
+        )
+
+    @property
+    def timestamp(self) -> str:
+        """The time as it is in objects."""
+        return rfc3339(self._clock.now())
+
+    def renewed_s(self, node: str) -> float:
+        """Return when a node last renewed its lease here, on the monotonic clock; 0 for never."""
+        return 0.0 if self._leases is None else self._leases.renewed_s(node)
+
+    async def revision(self) -> Revision:
+        """Return the store's revision, which has all acknowledged writes."""
+        found = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
+        return found.revision
+
+    async def get(self, kind: ResourceKind, namespace: str, name: str) -> Object:
+        """Read an object. Raises `Refused`."""
+        row = await read_row(store_of(self._store, kind, self._known), kind, namespace, name)
+        return decode(kind, row.value, row.mod_revision)
+
+    async def create(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
+        """Store a new object, whose namespace is set. Raises `Refused`."""
+        return await self._creation.create(kind, sent, options)
+
+    async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
+        """Return whether `create_copies` can be used; see `Creation.can_copy`."""
+        return await self._creation.can_copy(kind, namespace)
+
+    async def create_copies(
+        self, kind: ResourceKind, sent: Object, options: WriteOptions, number: int
+    ) -> tuple[int, list[str]]:
+        """Store objects that differ only in their names; see `Creation.create_copies`."""
+        return await self._creation.create_copies(kind, sent, options, number)
+
+    async def update(
+        self,
+        kind: ResourceKind,
+        place: tuple[str, str],
+        change: Callable[[Object], Object],
+        options: WriteOptions,
+    ) -> Object:
+        """Store what `change` makes of the object at a namespace and name. Raises `Refused`.
+
+        If others write the object at the same time, `change` is called again with their version.
+        The resource version that it returns must be the current one, or missing.
+        """
+        store = store_of(self._store, kind, self._known)
+        row = await read_row(store, kind, *place)
+        for attempt in range(_ATTEMPTS_MAX):
+            before, after, weight = await _changed(kind, row, change, options)
+            wanted = after["metadata"].pop("resourceVersion", "")
+            if wanted not in ("", "0", str(row.mod_revision)):
+                raise conflict(kind, place[1])
+            if self._leases is not None and self._leases.renew(row, after, before, options):
+                return {**before, "spec": after["spec"]}
+            request = AdmissionRequest(
+                kind=kind, operation="UPDATE", item=after, old=before, client=options
+            )
+            now = self.timestamp
+            after = await self._prepare(request, now, weight)
+            await self._reviews.check(request)
+            if is_unchanged(after, before) and not has_old_rows(store):
+                return before
+            is_sure = attempt > 0 or options.is_dry_run
+            after, besides = await reserve(self._store, kind, after, before, is_sure=is_sure)
+            value = limited(encode_change(kind, after, row, now))
+            if options.is_dry_run:
+                async with self._creation.charging.charge(kind, after, before):
+                    pass
+                after["metadata"]["resourceVersion"] = str(row.mod_revision)
+                return after
+            lease = await self._expiry.lease_for(kind) or row.lease
+            write: Operation = Put(row.key, value, lease)
+            if is_finished(after):
+                write, besides = Delete(KeyRange(row.key)), released(kind, before)
+            request.item = after
+            found = await self._write(store, row, write, besides, request)
+            if isinstance(found, int):
+                after["metadata"]["resourceVersion"] = str(found)
+                return after if is_finished(after) else await as_written(store, after)
+            if found is None:
+                raise not_found(kind, place[1])
+            row = require_readable(kind, found)
+        raise conflict(kind, place[1])
+
+    async def _write(
+        self,
+        store: Store,
+        row: KeyValue,
+        write: Operation,
+        besides: Besides,
+        request: AdmissionRequest,
+    ) -> int | KeyValue | None:
+        """Write a changed object like `swap`, and charge quotas for it. Raises `Refused`."""
+        kind = request.kind
+        growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
+        frees_space = isinstance(write, Delete) or advances_deletion(request, growth_bytes)
+        async with self._creation.charging.charge(kind, request.item or {}, request.old) as charge:
+            both = Besides(besides.compares + charge.compares, besides.writes + charge.writes)
+            found = await swap(store, row, write, both, frees_space=frees_space)
+            if self._known is not None and isinstance(found, int):
+                self._known.note(kind, found)
+                if charge.compares:
+                    self._known.note(QUOTAS, found)
+        return found
+
+    async def delete(
+        self,
+        kind: ResourceKind,
+        namespace: str,
+        name: str,
+        options: DeleteOptions,
+        client: WriteOptions | None = _SERVER,
+    ) -> tuple[Object, bool]:
+        """Delete an object, or mark it while something has to happen first. Raises `Refused`.
+
+        Returns the last state, and whether the object is gone. Without a `client` the deletion was
+        reviewed before.
+        """
+
+        async def review(item: Object, *, is_readable: bool = True) -> None:
+            if client is None:
+                return
+            reason = _PERMANENT.get((kind.title, name))
+            if reason and client.user is not None and is_readable:
+                raise forbidden(kind, name, reason)
+            request = AdmissionRequest(
+                kind=kind,
+                operation="DELETE",
+                item=None,
+                old=item,
+                client=msgspec.structs.replace(client, is_dry_run=bool(options.dry_run)),
+                details=options_object(options),
+            )
+            if not is_readable:
+                # Webhooks and policies need the object, and would make the row undeletable.
+                check_node(request)
+                return
+            await self._reviews.change(request)
+            await self._reviews.check(request)
+
+        async def prepare_removal(item: Object) -> None:
+            require_removable(kind, item)
+            if kind.title == "namespaces":
+                await self._empty_namespace(name)
+
+        # Other controllers replace pods, which is only safe after their agents have stopped them.
+        can_skip_grace = client is not None and (client.user is not None or client.is_cleanup)
+        return await self._deletion.delete(
+            kind, (namespace, name), options, review, prepare_removal if can_skip_grace else None
+        )
+
+    async def _empty_namespace(self, namespace: str) -> None:
+        """Do the work of the namespace controller, which a full etcd cannot start."""
+
+        def delete(kind: ResourceKind, name: str) -> Awaitable[object]:
+            options = DeleteOptions(propagation_policy="Background")
+            return self.delete(kind, namespace, name, options, WriteOptions(is_cleanup=True))
+
+        kinds = built_in_kinds() if self._known is None else self._known.kinds()
+        await delete_contents(self._store, kinds, namespace, delete)
+
+    async def review_part(self, kind: ResourceKind, sent: Object, client: WriteOptions) -> None:
+        """Review an eviction or a binding, which changes an object. Raises `Refused`."""
+        await self._reviews.check(
+            AdmissionRequest(kind=kind, operation="CREATE", item=sent, old=None, client=client)
+        )
+
+    async def review_connection(
+        self, kind: ResourceKind, place: tuple[str, str], sent: Object, client: WriteOptions
+    ) -> None:
+        """Review the options of `exec`, `attach`, port-forward or a proxy. Raises `Refused`."""
+        request = AdmissionRequest(
+            kind=kind,
+            operation="CONNECT",
+            item=sent,
+            old=None,
+            client=client,
+            connected={"namespace": place[0], "name": place[1]},
+        )
+        await self._reviews.change(request)
+        await self._reviews.check(request)
+
+    async def change_many(
+        self, kind: ResourceKind, updates: Sequence[Update], *, together: bool = False
+    ) -> list[int]:
+        """Change many objects at once; see `batches.change_many`. Raises `Refused`."""
+        return await change_many(self._store, kind, updates, together=together)
+
+    async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:
+        """Create objects that this server made; see `batches.create_many`."""
+        return await self._creation.create_many(kind, items)
+
+    async def bind(self, place: tuple[str, str], binding: Object, options: WriteOptions) -> None:
+        """Assign a pod to a node. Raises `Refused`."""
+        await bind(self._store, place, binding, self.timestamp, is_dry_run=options.is_dry_run)
+
+    async def _prepare(self, request: AdmissionRequest, now: str, weight: int) -> Object:
+        """Return the object of an update as its rules want it. Raises `Refused`."""
+        before = request.old or {}
+        await offload(weight, _default_update, request, now)
+        sent = request.item
+        after = request.item = await self._reviews.change(request)
+        await offload(weight, _validate_update, request, is_mutated=after is not sent)
+        if not is_unchanged(after, before):
+            await self._rule_checks.check(request.kind, after, before)
+        return after
+
+
+async def _changed(
+    kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
+) -> tuple[Object, Object, int]:
+    """Return a stored object, what a change makes of it, and their weight. Raises `Refused`."""
+    weight = await weight_of(kind, row.value)
+    before = await offload(weight, decode, kind, row.value, row.mod_revision)
+    live = await offload(weight, decode, kind, row.value, row.mod_revision)
+    if options.change_weight is None:
+        sent = change(live)
+    else:
+        sent = await offload(max(weight, options.change_weight), change, live)
+    if not isinstance(sent, dict):
+        raise bad_request("the result of the patch is not an object")
+    weight = max(weight, await weight_of(kind, sent))
+    return before, await offload(weight, accept, kind, sent, options, before), weight
+
+
+def _default_update(request: AdmissionRequest, now: str) -> None:
+    """Make the object of an update what admission sees."""
+    after, before, rules = request.item or {}, request.old or {}, rules_of(request.kind)
+    carry_over(after["metadata"], before["metadata"])
+    rules.default(after)
+    if request.client.subresource == "status":
+        rules.prepare_status(after, before)
+    track_update(request.kind, after, before, request.client, now)
+
+
+def _validate_update(request: AdmissionRequest, *, is_mutated: bool) -> None:
+    """Complete the object of an update after admission, and validate it. Raises `Refused`."""
+    after, before, rules = request.item or {}, request.old or {}, rules_of(request.kind)
+    subresource = request.client.subresource
+    if subresource != "status":
+        if subresource:
+            rules.prepare_part(after, before, subresource)
+        else:
+            rules.prepare_update(after, before)
+        if rules.has_generation and _is_changed(after, before, with_status=rules.counts_status):
+            after["metadata"]["generation"] = before["metadata"].get("generation", 0) + 1
+    elif is_mutated:
+        rules.prepare_status(after, before)
+    causes = Causes()
+    check_change(after["metadata"], before["metadata"], causes)
+    if subresource == "status":
+        rules.check_status(after, before, causes)
+    elif subresource:
+        rules.check_part(after, before, subresource, causes)
+    else:
+        rules.check_update(after, before, causes)
+    refuse_invalid(request.kind, after, rules.check_name, causes)
+
+
+def _is_changed(after: Object, before: Object, *, with_status: bool) -> bool:
+    ignored = ("metadata",) if with_status else ("metadata", "status")
+    return any(
+        after.get(name) != before.get(name)
+        for name in after.keys() | before.keys()
+        if name not in ignored
+    )

@@ -1,0 +1,103 @@
+"""The rules of DaemonSets and ControllerRevisions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, ClassVar, Final
+
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.registry.strategies.core.values import check_not_negative
+from decube.parts.orchestrator.registry.strategies.workloads.portions import (
+    amount,
+    check_not_above_all,
+    check_portion,
+)
+from decube.parts.orchestrator.registry.strategies.workloads.templates import (
+    PodOwner,
+    check_always,
+    check_selection,
+    shown_strategy,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.field_errors import Causes
+    from decube.parts.orchestrator.model.kinds import Object
+
+GENERATION: Final = "deprecated.daemonset.template.generation"
+_ROLLING: Final = "RollingUpdate"
+_TYPES: Final = (_ROLLING, "OnDelete")
+
+
+class DaemonSets(PodOwner):
+    """One pod on each node."""
+
+    defaults: ClassVar[dict[str, object]] = {"revisionHistoryLimit": 10}
+
+    def default(self, item: Object) -> None:
+        """Set the defaults, and how pods are replaced."""
+        super().default(item)
+        strategy = item["spec"].setdefault("updateStrategy", {})
+        if not strategy.get("type"):
+            strategy["type"] = _ROLLING
+        if strategy["type"] == _ROLLING:
+            rolling = strategy.setdefault("rollingUpdate", {})
+            rolling.setdefault("maxUnavailable", 1)
+            rolling.setdefault("maxSurge", 0)
+
+    def prepare_create(self, item: Object) -> None:
+        """Begin to count the templates."""
+        super().prepare_create(item)
+        _set_generation(item, 1)
+
+    def prepare_update(self, item: Object, before: Object) -> None:
+        """Count a new template."""
+        super().prepare_update(item, before)
+        number = int(before["metadata"].get("annotations", {}).get(GENERATION, "1"))
+        is_new = item["spec"]["template"] != before["spec"]["template"]
+        _set_generation(item, number + is_new)
+
+    def check(self, item: Object, causes: Causes) -> None:
+        """Check the spec."""
+        spec = item["spec"]
+        check_selection(spec, "daemonset", causes)
+        check_always(spec, "DaemonSet", causes)
+        check_not_negative(spec, ("minReadySeconds",), "spec", causes)
+        _check_strategy(spec["updateStrategy"], "spec.updateStrategy", causes)
+        check_not_negative(spec, ("revisionHistoryLimit",), "spec", causes)
+
+
+def _set_generation(item: Object, number: int) -> None:
+    item["metadata"].setdefault("annotations", {})[GENERATION] = f"{number}"
+
+
+def _check_strategy(strategy: Object, at: str, causes: Causes) -> None:
+    if strategy["type"] not in _TYPES:
+        causes.unsupported(at, shown_strategy(strategy), _TYPES)
+    elif strategy["type"] == _ROLLING:
+        rolling, field = strategy["rollingUpdate"], f"{at}.rollingUpdate"
+        surge, missing = rolling["maxSurge"], rolling["maxUnavailable"]
+        for check in (check_portion, check_not_above_all):
+            check(missing, f"{field}.maxUnavailable", causes)
+            check(surge, f"{field}.maxSurge", causes)
+        if amount(missing) and amount(surge):
+            text = "may not be set when maxUnavailable is non-zero"
+            causes.invalid(f"{field}.maxSurge", surge, text)
+        elif not amount(missing) and not amount(surge):
+            causes.required(f"{field}.maxUnavailable", "cannot be 0 when maxSurge is 0")
+
+
+class ControllerRevisions(Data):
+    """An earlier template of a DaemonSet or StatefulSet."""
+
+    def check(self, item: Object, causes: Causes) -> None:
+        """Check the number and the content."""
+        check_not_negative(item, ("revision",), "", causes)
+        if item.get("data") is None:
+            causes.required("data", "data is mandatory")
+        elif not isinstance(item["data"], dict):
+            causes.required("data", "data must be a valid JSON object")
+
+    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+        """Check that only the number changes."""
+        if item.get("data") != before.get("data"):
+            causes.invalid("data", item.get("data"), IMMUTABLE)

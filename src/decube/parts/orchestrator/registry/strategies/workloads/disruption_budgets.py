@@ -1,0 +1,37 @@
+"""The rules of PodDisruptionBudgets."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.registry.strategies.base import Described
+from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
+from decube.parts.orchestrator.registry.strategies.workloads.portions import (
+    check_not_above_all,
+    check_portion,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.field_errors import Causes
+    from decube.parts.orchestrator.model.kinds import Object
+
+_FIELDS: Final = ("minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy")
+_POLICIES: Final = frozenset({"AlwaysAllow", "IfHealthyBudget"})
+
+
+class DisruptionBudgets(Described):
+    """How many pods can be missing for reasons that can wait."""
+
+    def check(self, item: Object, causes: Causes) -> None:
+        """Check the spec."""
+        spec = item["spec"]
+        if "minAvailable" in spec and "maxUnavailable" in spec:
+            shown = {f"{name[0].upper()}{name[1:]}": spec.get(name) for name in _FIELDS}
+            causes.invalid("spec", shown, "minAvailable and maxUnavailable cannot be both set")
+        for name in ("minAvailable", "maxUnavailable"):
+            check_portion(spec.get(name), f"spec.{name}", causes)
+            check_not_above_all(spec.get(name), f"spec.{name}", causes)
+        check_selector(spec.get("selector"), "spec.selector", causes)
+        policy = spec.get("unhealthyPodEvictionPolicy")
+        if policy is not None and policy not in _POLICIES:
+            causes.unsupported("spec.unhealthyPodEvictionPolicy", policy, _POLICIES)

@@ -1,0 +1,86 @@
+"""A node's next renewal is recognized by its text, and answered like its first one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.api_servers import OwnApi
+from tests.support.stores import embedded
+
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.node_leases import NAMESPACE
+from decube.parts.orchestrator.registry.options import WriteOptions
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+PATH = f"/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases"
+
+
+class Node:
+    """A client that renews its lease as agents do: it sends the last answer with a new time."""
+
+    def __init__(self, api: OwnApi) -> None:
+        self.api = api
+        self.lease: dict[str, Any] = {}
+
+    async def create(self) -> None:
+        """Create the lease, and renew it once."""
+        spec = {"holderIdentity": "n1", "renewTime": "2026-01-01T00:00:00.000000Z"}
+        made = await self.api._client.post(PATH, json={"metadata": {"name": "n1"}, "spec": spec})
+        self.lease = made.json()
+        await self.renew(1)
+
+    async def renew(self, second: int, **spec: object) -> int:
+        """Renew it and return the status."""
+        time = f"2026-01-01T00:00:{second:02}.000000Z"
+        sent = {**self.lease, "spec": {**self.lease["spec"], "renewTime": time, **spec}}
+        answer = await self.api._client.put(f"{PATH}/n1", json=sent)
+        if answer.status_code == 200:
+            self.lease = answer.json()
+        return answer.status_code
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[Node]:
+    async with embedded() as store:
+        api = OwnApi(store)
+        await api.start()
+        spaces = kind_of("v1", "Namespace")
+        await api.resources.create(spaces, {"metadata": {"name": NAMESPACE}}, WriteOptions())
+        made = Node(api)
+        await made.create()
+        yield made
+
+
+async def test_repeated_renewals_are_answered_like_the_first_one(node: Node) -> None:
+    first = node.lease
+    for second in (2, 3, 4):
+        assert await node.renew(second) == 200
+        assert list(node.lease["metadata"]) == list(first["metadata"]), "the next text differs"
+        time = f"2026-01-01T00:00:0{second}.000000Z"
+        assert node.lease == {**first, "spec": {**first["spec"], "renewTime": time}}
+        assert (await node.api._client.get(f"{PATH}/n1")).json() == node.lease
+
+
+async def test_a_change_between_renewals_is_written(node: Node) -> None:
+    before = node.lease["metadata"]["resourceVersion"]
+    assert await node.renew(2, leaseDurationSeconds=40) == 200
+    assert node.lease["spec"]["leaseDurationSeconds"] == 40
+    assert node.lease["metadata"]["resourceVersion"] != before
+
+
+async def test_a_renewal_of_a_lease_that_others_changed_or_deleted_is_refused(node: Node) -> None:
+    await node.renew(2)
+    other = {"metadata": {"labels": {"a": "b"}}}
+    headers = {"Content-Type": "application/merge-patch+json"}
+    await node.api._client.patch(f"{PATH}/n1", json=other, headers=headers)
+    assert await node.renew(3) == 409
+    await node.api._client.delete(f"{PATH}/n1")
+    assert await node.renew(4) == 404
+
+
+async def test_a_time_that_does_not_exist_is_refused(node: Node) -> None:
+    await node.renew(2)
+    assert await node.renew(61) == 400

@@ -1,0 +1,52 @@
+"""One user cannot use the lists and watches of all."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from tests.support.api_servers import OwnApi, Request
+from tests.support.stores import embedded
+
+from decube.parts.orchestrator.apiserver.answers import refusal
+from decube.parts.orchestrator.apiserver.limits import Limit, Limits
+from decube.parts.orchestrator.model.errors import Refused
+
+PODS = "/api/v1/pods"
+
+
+def test_requests_above_a_limit_are_refused_until_others_end() -> None:
+    """The number of lists and watches had no limit."""
+    limit = Limit("lists", running_max=3, of_user_max=2)
+    with limit.running("a"):
+        with limit.running("a"):
+            with pytest.raises(Refused, match='"a" runs 2 lists') as refused, limit.running("a"):
+                pass
+            answer = refusal(refused.value)
+            assert answer.status == 429
+            assert (b"retry-after", b"1") in answer.headers
+            with (
+                limit.running("b"),
+                pytest.raises(Refused, match="runs 3 lists"),
+                limit.running("c"),
+            ):
+                pass
+        with limit.running("a"):
+            pass
+
+
+async def test_lists_and_watches_above_their_limits_are_refused() -> None:
+    async with embedded() as store:
+        api = OwnApi(store, limits=Limits(lists=2, watches=1))
+        await api.start()
+        assert (await api.answer(Request("GET", PODS))).status == 200
+        lists = await asyncio.gather(*(api.answer(Request("GET", PODS)) for _ in range(3)))
+        assert sorted(answer.status for answer in lists) == [200, 200, 429]
+        assert (await api.answer(Request("GET", PODS))).status == 200
+        watch = Request("GET", f"{PODS}?watch=true")
+        watches = [asyncio.create_task(api.answer(watch)) for _ in range(2)]
+        (ended,), (running,) = await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)
+        refused = ended.result()
+        assert (refused.status, refused.item["reason"]) == (429, "TooManyRequests")
+        assert refused.item["details"] == {"retryAfterSeconds": 1}
+        running.cancel()

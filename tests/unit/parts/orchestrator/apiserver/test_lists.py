@@ -1,0 +1,117 @@
+"""Lists of more than one piece are sent while they are read."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.api_servers import OwnApi, Request
+from tests.support.stores import embedded
+
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.listing import PIECE_BYTES, Listing, ListQuery
+from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.selection import read_selection
+from decube.store.types import Put, Revision, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.store.protocol import Store
+
+MAPS = "/api/v1/namespaces/default/configmaps"
+MAP = kind_of("v1", "ConfigMap")
+NAMES = [f"map-{number:02}" for number in range(24)]
+TEXT = "x" * 100_000
+TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
+METADATA = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
+
+
+@pytest.fixture
+async def store() -> AsyncIterator[Store]:
+    async with embedded() as made:
+        yield made
+
+
+@pytest.fixture
+async def api(store: Store) -> OwnApi:
+    made = OwnApi(store)
+    await made.start()
+    for name in NAMES:
+        body = {"metadata": {"name": name}, "data": {"text": TEXT}}
+        assert (await made.answer(Request("POST", MAPS, body))).status == 201
+    return made
+
+
+async def test_a_long_list_is_in_memory_only_in_pieces(api: OwnApi, store: Store) -> None:
+    """A list was built completely before it was sent."""
+    assert api is not None
+    listing = Listing(store, MAP, ListQuery(selection=read_selection(MAP, "", "")))
+    pieces = []
+    while not listing.is_complete:
+        pieces.append(await listing.next())
+    assert [MAP.identity(row.key)[1] for rows in pieces for row in rows] == NAMES
+    # The first rows are read without knowing their sizes.
+    assert all(sum(len(row.value) for row in rows) < 2 * PIECE_BYTES for rows in pieces[1:])
+    assert len(pieces) > 1
+
+
+async def test_large_objects_after_small_ones_are_read_in_pieces(store: Store) -> None:
+    """The number of objects in a piece followed from the sizes of those before."""
+    texts = [""] * 200 + [TEXT] * len(NAMES)
+    keys = [MAP.key("default", f"{number:03}") for number in range(len(texts))]
+    for key, text in zip(keys, texts, strict=True):
+        metadata = {"namespace": "default", "name": MAP.identity(key)[1], "uid": "1"}
+        value = encode(MAP, {"metadata": metadata, "data": {"text": text}})
+        await store.txn(Txn(success=(Put(key, value),)))
+    listing = Listing(store, MAP, ListQuery(selection=read_selection(MAP, "", "")))
+    found = []
+    while not listing.is_complete:
+        rows = await listing.next()
+        found += [row.key for row in rows]
+        assert sum(len(row.value) for row in rows) <= PIECE_BYTES + 8 * len(value)
+    assert found == keys
+
+
+@pytest.mark.parametrize(
+    ("accept", "items", "kind"),
+    [
+        ("application/json", "items", "ConfigMapList"),
+        (TABLE, "rows", "Table"),
+        (METADATA, "items", "PartialObjectMetadataList"),
+    ],
+)
+async def test_a_long_list_has_each_form(api: OwnApi, accept: str, items: str, kind: str) -> None:
+    complete = (await api.answer(Request("GET", MAPS, accept=accept))).item
+    assert complete["kind"] == kind
+    assert [(row.get("object") or row)["metadata"]["name"] for row in complete[items]] == NAMES
+    first = (await api.answer(Request("GET", f"{MAPS}?limit=20", accept=accept))).item
+    assert first["metadata"]["remainingItemCount"] == 4
+    token = first["metadata"]["continue"]
+    rest = (await api.answer(Request("GET", f"{MAPS}?continue={token}", accept=accept))).item
+    assert first[items] + rest[items] == complete[items]
+    assert rest["metadata"] == complete["metadata"]
+    assert first.keys() == rest.keys() == complete.keys()
+
+
+async def test_a_list_can_go_on_when_its_history_is_gone(api: OwnApi, store: Store) -> None:
+    """A client had to list everything again, which could take too long each time."""
+    first = (await api.answer(Request("GET", f"{MAPS}?limit=20"))).item["metadata"]
+    body = {"metadata": {"name": "map-30"}}
+    assert (await api.answer(Request("POST", MAPS, body))).status == 201
+    await store.compact(Revision(int(first["resourceVersion"]) + 1))
+    refused = await api.answer(Request("GET", f"{MAPS}?limit=3&continue={first['continue']}"))
+    assert (refused.status, refused.item["reason"]) == (410, "Expired")
+    token = refused.item["metadata"]["continue"]
+    rest = (await api.answer(Request("GET", f"{MAPS}?limit=3&continue={token}"))).item
+    assert [item["metadata"]["name"] for item in rest["items"]] == NAMES[20:23]
+    assert rest["metadata"]["remainingItemCount"] == 2
+    assert int(rest["metadata"]["resourceVersion"]) > int(first["resourceVersion"])
+    assert "continue" in rest["metadata"]
+
+
+async def test_a_watch_from_an_old_revision_ends_with_an_event(api: OwnApi) -> None:
+    """It was refused with 410, on which some clients give up. A real server sends an event."""
+    answer = await api.answer(Request("GET", f"{MAPS}?watch=true&resourceVersion=1"))
+    assert (answer.status, answer.item["type"]) == (200, "ERROR")
+    assert answer.item["object"]["reason"] == "Expired"

@@ -1,0 +1,45 @@
+"""Requests are counted with the names and labels that dashboards for Kubernetes use."""
+
+from __future__ import annotations
+
+from prometheus_client import CollectorRegistry
+
+from decube.kit.clock import ManualClock
+from decube.parts.orchestrator.apiserver.request import Target
+from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
+from decube.parts.orchestrator.model.kinds import kind_of
+
+PODS = kind_of("v1", "Pod")
+
+
+def labels(verb: str, scope: str) -> dict[str, str]:
+    pods = {"group": "", "version": "v1", "resource": "pods", "subresource": ""}
+    return {"verb": verb, "scope": scope, **pods}
+
+
+async def test_requests_are_counted_and_measured() -> None:
+    registry, clock = CollectorRegistry(), ManualClock()
+    metrics = RequestMetrics(clock)
+    metrics.add_to(registry)
+    began_s = clock.monotonic_s()
+    with metrics.running(Target(PODS, "create", "default"), 201, began_s):
+        await clock.advance(0.3)
+    created = labels("POST", "namespace")
+    value = registry.get_sample_value
+    assert value("apiserver_request_total", {**created, "code": "201"}) == 1
+    name = "apiserver_request_duration_seconds_bucket"
+    assert value(name, {**created, "le": "0.2"}) == 0
+    assert value(name, {**created, "le": "0.4"}) == 1
+
+
+def test_running_watches_are_counted_without_a_duration() -> None:
+    registry, clock = CollectorRegistry(), ManualClock()
+    metrics = RequestMetrics(clock)
+    metrics.add_to(registry)
+    watching = labels("WATCH", "cluster")
+    value = registry.get_sample_value
+    with metrics.running(Target(PODS, "watch"), 200, clock.monotonic_s()):
+        assert value("apiserver_longrunning_requests", watching) == 1
+    assert value("apiserver_longrunning_requests", watching) == 0
+    assert value("apiserver_request_total", {**watching, "code": "200"}) == 1
+    assert value("apiserver_request_duration_seconds_count", watching) is None

@@ -1,0 +1,146 @@
+"""The columns that kubectl shows."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+
+from decube.parts.orchestrator.apiserver.tables.answers import table_json
+from decube.parts.orchestrator.apiserver.tables.autoscalers import AUTOSCALERS
+from decube.parts.orchestrator.apiserver.tables.columns import duration
+from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSIONS
+from decube.parts.orchestrator.apiserver.tables.pods import PODS
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.rows import encode
+from decube.store.types import KeyValue, Revision
+
+NOW = datetime(2026, 1, 2, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "wanted"),
+    [
+        (0, "0s"),
+        (119, "119s"),
+        (137, "2m17s"),
+        (180, "3m"),
+        (3600, "60m"),
+        (3 * 3600 + 60, "3h1m"),
+        (8 * 3600 + 60, "8h"),
+        (3 * 86400 + 4 * 3600, "3d4h"),
+        (30 * 86400, "30d"),
+        (3 * 365 * 86400, "3y"),
+        (-1, "0s"),
+        (-60, "<invalid>"),
+    ],
+)
+def test_durations_are_short(seconds: int, wanted: str) -> None:
+    assert duration(seconds) == wanted
+
+
+def container(name: str = "a", *, ready: bool = False, **state: Any) -> dict[str, Any]:  # noqa: ANN401
+    return {"name": name, "ready": ready, "restartCount": 0, "state": state}
+
+
+def row(phase: str, *statuses: dict[str, Any], **status: object) -> list[str]:
+    """Return READY, STATUS and RESTARTS of a pod with two containers."""
+    pod = {
+        "metadata": {"name": "p"},
+        "spec": {"containers": [{"name": "a"}, {"name": "b"}], "initContainers": [{"name": "i"}]},
+        "status": {"phase": phase, "containerStatuses": list(statuses), **status},
+    }
+    return [str(column.cell(pod, NOW)) for column in PODS[1:4]]
+
+
+def test_a_pod_has_its_state_in_one_word() -> None:
+    running = container(ready=True, running={"startedAt": "2026-01-01T00:00:00Z"})
+    failed = container("b", terminated={"exitCode": 3})
+    crashing = container("b", waiting={"reason": "CrashLoopBackOff"})
+    assert row("Pending") == ["0/2", "Pending", "0"]
+    assert row("Running", running, running) == ["2/2", "Running", "0"]
+    assert row("Running", running, crashing) == ["1/2", "CrashLoopBackOff", "0"]
+    assert row("Failed", failed)[1] == "ExitCode:3"
+    waiting = container("i", waiting={"reason": "PodInitializing"})
+    assert row("Pending", initContainerStatuses=[waiting])[1] == "Init:0/1"
+
+
+def test_restarts_have_the_time_of_the_last_one() -> None:
+    ended = {"terminated": {"exitCode": 1, "finishedAt": "2026-01-01T23:58:00Z"}}
+    again = {**container(ready=True, running={}), "restartCount": 4, "lastState": ended}
+    assert row("Running", again)[2] == "4 (2m ago)"
+
+
+@pytest.mark.parametrize(
+    ("metrics", "current", "wanted"),
+    [
+        ([], [], "<none>"),
+        (["averageUtilization"], [], "cpu: <unknown>/50%"),
+        (["averageUtilization"], [{"averageUtilization": 12}], "cpu: 12%/50%"),
+        (["averageValue"], [{"averageValue": "7m"}], "cpu: 7m/50"),
+        (["averageValue"] * 3, [], "cpu: <unknown>/50, cpu: <unknown>/50 + 1 more..."),
+    ],
+)
+def test_an_autoscaler_shows_its_load(
+    metrics: list[str], current: list[dict[str, Any]], wanted: str
+) -> None:
+    """`kubectl get hpa` had no column with the load, which people look for."""
+    specs = [
+        {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "x", one: 50}}}
+        for one in metrics
+    ]
+    found = [{"type": "Resource", "resource": {"name": "cpu", "current": one}} for one in current]
+    scaler = {"spec": {"metrics": specs}, "status": {"currentMetrics": found}}
+    columns = {one.name: one for one in AUTOSCALERS["horizontalpodautoscalers.autoscaling"]}
+    assert columns["Targets"].cell(scaler, NOW) == wanted
+
+
+@pytest.mark.parametrize(
+    ("status", "wanted"),
+    [
+        ({}, "Pending"),
+        ({"conditions": [{"type": "Denied"}]}, "Denied"),
+        ({"conditions": [{"type": "Approved"}], "certificate": "Y2VydA=="}, "Approved,Issued"),
+    ],
+)
+def test_a_certificate_request_shows_its_state(status: dict[str, Any], wanted: str) -> None:
+    """`kubectl get csr` showed only names, so nobody could see what to approve."""
+    columns = EXTENSIONS["certificatesigningrequests.certificates.k8s.io"]
+    assert columns[-1].cell({"spec": {}, "status": status}, NOW) == wanted
+
+
+def test_rows_of_pods_have_all_cells_and_no_managed_fields() -> None:
+    """Most of the time of `kubectl get` was for the managed fields, which it does not show."""
+    kind = kind_of("v1", "Pod")
+    metadata = {
+        "name": "p",
+        "namespace": "default",
+        "labels": {"app": "web"},
+        "creationTimestamp": "2026-01-01T23:58:00Z",
+    }
+    conditions = [{"type": "A", "status": "True"}, {"type": "Ready", "status": "True"}]
+    pod = {
+        "metadata": {**metadata, "managedFields": [{"manager": "kubelet"}]},
+        "spec": {
+            "nodeName": "node-1",
+            "containers": [{"name": "a"}],
+            "initContainers": [{"name": "i", "restartPolicy": "Always"}],
+            "readinessGates": [{"conditionType": "A"}],
+        },
+        "status": {
+            "phase": "Running",
+            "podIP": "10.1.2.3",
+            "nominatedNodeName": "node-2",
+            "conditions": conditions,
+            "containerStatuses": [container(ready=True, running={"startedAt": "now"})],
+        },
+    }
+    row = KeyValue(b"", encode(kind, pod), Revision(7), Revision(7), 1)
+    complete, short = (
+        table_json(kind, [row], include, NOW)["rows"][0] for include in ("Object", "")
+    )
+    assert short["cells"] == complete["cells"]
+    assert short["cells"][1:5] == ["1/2", "Running", "0", "2m"]
+    assert short["cells"][5:] == ["10.1.2.3", "node-1", "node-2", "1/1"]
+    assert short["object"]["metadata"] == {**metadata, "resourceVersion": "7"}

@@ -1,0 +1,148 @@
+"""Policies in CEL change objects before they are stored."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.reviewed_resources import MAPS, VERSION, opened
+
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.options import WriteOptions
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.registry.service import Resources
+
+RULE = {
+    "apiGroups": [""],
+    "apiVersions": ["v1"],
+    "operations": ["CREATE", "UPDATE"],
+    "resources": ["configmaps", "pods"],
+}
+
+
+def applied(expression: str) -> dict[str, Any]:
+    """Return a mutation that applies a configuration."""
+    return {"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}}
+
+
+def patched(expression: str) -> dict[str, Any]:
+    """Return a mutation with a JSON patch."""
+    return {"patchType": "JSONPatch", "jsonPatch": {"expression": expression}}
+
+
+async def configure(
+    resources: Resources, *mutations: dict[str, Any], name: str = "marks", **spec: object
+) -> None:
+    """Create a policy for ConfigMaps and pods, and its binding."""
+    binding = {"policyName": name}
+    if "paramKind" in spec:
+        binding["paramRef"] = {"name": "params", "parameterNotFoundAction": "Allow"}
+    policy = {
+        "matchConstraints": {"resourceRules": [RULE]},
+        "mutations": list(mutations),
+        "reinvocationPolicy": "Never",
+        **spec,
+    }
+    for kind, content in (
+        ("MutatingAdmissionPolicy", policy),
+        ("MutatingAdmissionPolicyBinding", binding),
+    ):
+        item = {"metadata": {"name": name}, "spec": content}
+        await resources.create(kind_of(VERSION, kind), item, WriteOptions())
+
+
+async def create(resources: Resources, name: str, **data: str) -> Any:  # noqa: ANN401 - JSON
+    item = {"metadata": {"name": name, "namespace": "default"}, "data": data}
+    return await resources.create(MAPS, item, WriteOptions())
+
+
+async def test_a_policy_changes_objects_with_both_types_of_patches() -> None:
+    """Such policies were stored without any effect."""
+    async with opened() as resources:
+        await create(resources, "params", team="blue")
+        await configure(
+            resources,
+            applied('Object{metadata: Object.metadata{labels: {"team": variables.team}}}'),
+            patched(
+                "[JSONPatch{op: 'test', path: '/metadata/labels/team', value: 'blue'},"
+                " JSONPatch{op: 'add', path: '/metadata/labels/' +"
+                " jsonpatch.escapeKey('example.com/b'), value: '1'}]"
+            ),
+            patched("[JSONPatch{op: 'test', path: '/data/c', value: 'other'}]"),
+            paramKind={"apiVersion": "v1", "kind": "ConfigMap"},
+            variables=[{"name": "team", "expression": "params.data.team"}],
+            matchConditions=[{"name": "new", "expression": "object.metadata.name != 'plain'"}],
+        )
+        changed = await create(resources, "map", c="2")
+        plain = await create(resources, "plain")
+    assert changed["metadata"]["labels"] == {"team": "blue", "example.com/b": "1"}
+    assert "labels" not in plain["metadata"]
+
+
+async def test_items_of_lists_are_merged_by_their_keys() -> None:
+    expression = """
+        Object{spec: Object.spec{
+          containers: object.spec.containers.map(c, Object.spec.containers{
+            name: c.name, env: [Object.spec.containers.env{name: "ZONE", value: "a"}]})}}
+    """
+    container = {"name": "web", "image": "nginx", "env": [{"name": "A", "value": "1"}]}
+    pod = {"metadata": {"name": "web", "namespace": "default"}, "spec": {"containers": [container]}}
+    async with opened() as resources:
+        account = {"metadata": {"name": "default", "namespace": "default"}}
+        await resources.create(kind_of("v1", "ServiceAccount"), account, WriteOptions())
+        await configure(resources, applied(expression))
+        stored = await resources.create(kind_of("v1", "Pod"), pod, WriteOptions())
+    (changed,) = stored["spec"]["containers"]
+    assert changed["image"] == "nginx"
+    assert [one["name"] for one in changed["env"]] == ["A", "ZONE"]
+
+
+async def test_a_policy_runs_again_after_the_changes_of_others() -> None:
+    count = "string(size(object.metadata.?labels.orValue({})))"
+    mark = f'Object{{metadata: Object.metadata{{annotations: {{"count": {count}}}}}}}'
+    async with opened() as resources:
+        await configure(resources, applied(mark), name="a", reinvocationPolicy="IfNeeded")
+        label = 'Object{metadata: Object.metadata{labels: {"a": "1"}}}'
+        await configure(resources, applied(label), name="b")
+        stored = await create(resources, "map")
+    assert stored["metadata"]["annotations"] == {"count": "1"}
+
+
+@pytest.mark.parametrize(
+    ("mutation", "reason"),
+    [
+        (applied("Object{data: Object.data{a: 1 / 0}}"), "resulted in error"),
+        (applied("Object{spec: Object.spec{a: 1}}"), "field not declared in schema"),
+        (applied("Object{metadata: Object.wrong{}}"), "unexpected type name"),
+        (patched("[JSONPatch{op: 'remove', path: '/data/missing'}]"), "unable to find key"),
+    ],
+)
+async def test_a_policy_that_fails_refuses_requests_unless_it_may_fail(
+    mutation: dict[str, Any], reason: str
+) -> None:
+    async with opened() as resources:
+        await configure(resources, mutation, failurePolicy="Ignore")
+        await create(resources, "ignored", a="1")
+        await configure(resources, mutation, name="strict")
+        with pytest.raises(Refused, match=reason) as refused:
+            await create(resources, "map", a="1")
+    assert refused.value.message.startswith("policy 'strict' with binding 'strict' denied request")
+    assert refused.value.code == 403
+
+
+@pytest.mark.parametrize(
+    ("mutation", "reason"),
+    [
+        (applied('{"a": 1}'), r"must evaluate to Object but got map\(string, int\)"),
+        (patched("Object{}"), r"must evaluate to list\(JSONPatch\) but got Object"),
+        (applied("Object{a: authorizer.path('/')}"), "undeclared reference to 'authorizer'"),
+    ],
+)
+async def test_expressions_of_another_type_are_refused(
+    mutation: dict[str, Any], reason: str
+) -> None:
+    async with opened() as resources:
+        with pytest.raises(Refused, match=reason):
+            await configure(resources, mutation)

@@ -1,0 +1,142 @@
+"""Webhooks on a real HTTPS server change and check objects before they are stored."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.certificates import TestAuthority
+from tests.support.stores import embedded
+from tests.support.webhook_server import WebhookServer, patch
+from tools.ports import free_port
+
+from decube.kit.clock import SystemClock
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.admission.webhooks.answers import WebhookFailed
+from decube.parts.orchestrator.registry.admission.webhooks.destinations import permitted
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.service import Resources
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+
+    from decube.parts.orchestrator.model.kinds import Object
+
+MAPS = kind_of("v1", "ConfigMap")
+VERSION = "admissionregistration.k8s.io/v1"
+
+
+@pytest.fixture(scope="module")
+def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
+    with WebhookServer(TestAuthority(tmp_path_factory.mktemp("certificates"))) as server:
+        yield server
+
+
+@asynccontextmanager
+async def resources_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Resources]:
+    """Open a store with a namespace and a configuration."""
+    async with embedded() as store, asyncio.TaskGroup() as tasks:
+        feeds, clock = Feeds(store), SystemClock()
+        running = tasks.create_task(feeds.run())
+        resources = Resources(store, clock, RandomIds(), known=Known(store, feeds, clock))
+        namespace = {"metadata": {"name": "default"}}
+        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        configuration = {"metadata": {"name": "tested"}, "webhooks": list(hooks)}
+        kind_of_hooks = kind_of(VERSION, f"{kind}WebhookConfiguration")
+        await resources.create(kind_of_hooks, configuration, WriteOptions())
+        yield resources
+        running.cancel()
+
+
+async def create(resources: Resources, name: str = "a", **labels: str) -> Object:
+    item = {
+        "metadata": {"name": name, "namespace": "default", "labels": labels},
+        "data": {"a": "1"},
+    }
+    return await resources.create(MAPS, item, WriteOptions())
+
+
+async def refusal(resources: Resources, name: str = "a", **labels: str) -> str:
+    with pytest.raises(Refused) as refused:
+        await create(resources, name, **labels)
+    return refused.value.message
+
+
+def add(name: str, value: str) -> dict[str, Any]:
+    return patch({"op": "add", "path": f"/data/{name}", "value": value})
+
+
+async def test_webhooks_change_objects_and_are_asked_again(webhooks: WebhookServer) -> None:
+    webhooks.received.clear()
+    count = webhooks.hook(
+        "/count",
+        lambda request: add("seen", str(len(request["object"]["data"]))),
+        reinvocationPolicy="IfNeeded",
+    )
+    second = webhooks.hook("/second", lambda _: add("b", "2"))
+    async with resources_with("Mutating", count, second) as resources:
+        made = await create(resources)
+    assert made["data"] == {"a": "1", "b": "2", "seen": "3"}
+    assert [path for path, _ in webhooks.received] == ["/count", "/second", "/count"]
+    request = webhooks.received[0][1]
+    assert request["kind"] == {"group": "", "version": "v1", "kind": "ConfigMap"}
+    assert (request["operation"], request["namespace"]) == ("CREATE", "default")
+
+
+async def test_a_webhook_denies_a_request_in_kubernetes_words(webhooks: WebhookServer) -> None:
+    status = {"message": "not today", "code": 403}
+    hook = webhooks.hook("/deny", lambda _: {"allowed": False, "status": status})
+    async with resources_with("Validating", hook) as resources:
+        text = await refusal(resources)
+    assert text == 'admission webhook "deny.example.com" denied the request: not today'
+
+
+async def test_webhooks_get_only_what_they_are_for(webhooks: WebhookServer) -> None:
+    chosen = {
+        "objectSelector": {"matchLabels": {"checked": "yes"}},
+        "matchConditions": [
+            {"name": "others", "expression": "!object.metadata.name.startsWith('free')"}
+        ],
+    }
+    hook = webhooks.hook("/some", lambda _: {"allowed": False}, **chosen)
+    async with resources_with("Validating", hook) as resources:
+        await create(resources, "without-label")
+        await create(resources, "free", checked="yes")
+        text = await refusal(resources, "other", checked="yes")
+    assert text == 'admission webhook "some.example.com" denied the request without explanation'
+
+
+@pytest.mark.parametrize("policy", ["Fail", "Ignore"])
+async def test_a_webhook_that_is_down_counts_by_its_failure_policy(
+    webhooks: WebhookServer, policy: str
+) -> None:
+    hook = webhooks.hook("/down", lambda _: {}, failurePolicy=policy)
+    hook["clientConfig"]["url"] = f"https://127.0.0.1:{free_port()}/down"
+    async with resources_with("Validating", hook) as resources:
+        if policy == "Ignore":
+            await create(resources)
+        else:
+            text = await refusal(resources)
+            assert 'failed calling webhook "down.example.com": failed to call webhook' in text
+
+
+async def test_deletions_are_checked(webhooks: WebhookServer) -> None:
+    hook = webhooks.hook("/keep", lambda request: {"allowed": not request["oldObject"]})
+    hook["rules"][0]["operations"] = ["DELETE"]
+    async with resources_with("Validating", hook) as resources:
+        await create(resources)
+        with pytest.raises(Refused, match="denied the request"):
+            await resources.delete(MAPS, "default", "a", DeleteOptions())
+
+
+def test_endpoints_of_services_are_not_on_this_machine() -> None:
+    url = "https://web.default.svc:443/"
+    assert permitted(["127.0.0.1"], url, is_url=True) == "127.0.0.1"
+    with pytest.raises(WebhookFailed, match="is a loopback address"):
+        permitted(["127.0.0.1"], url, is_url=False)

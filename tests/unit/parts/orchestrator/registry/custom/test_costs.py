@@ -1,0 +1,59 @@
+"""A schema cannot multiply the work for an object without a limit."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from decube.kit.document_limits import TooLarge
+from decube.kit.offload import LARGE
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.registry.custom.checking import Checker
+from decube.parts.orchestrator.registry.custom.costs import cost_of
+from decube.parts.orchestrator.registry.custom.schemas import Schema, read_value
+
+
+def list_of(items: dict[str, Any], **fields: object) -> dict[str, Any]:
+    return {"type": "array", "items": items, **fields}
+
+
+def test_defaults_cannot_expand_without_a_limit() -> None:
+    """Each `{}` of a list got a copy, and a default can be such a list."""
+    schema: dict[str, Any] = {"type": "string", "default": "x" * 1000}
+    for _ in range(6):
+        schema = list_of({"type": "object", "properties": {"a": schema}}, default=[{}] * 10)
+    with pytest.raises(TooLarge, match="its defaults"):
+        read_value([{}], Schema(schema), Unknown())
+
+
+def test_a_slow_pattern_is_not_tried_on_a_long_text() -> None:
+    with pytest.raises(Refused, match="steps"):
+        Checker(Causes()).check("a" * 1_000_000, {"type": "string", "pattern": "a.{900}c"})
+
+
+def test_errors_are_limited() -> None:
+    causes = Causes()
+    Checker(causes).check(["a"] * 5000, list_of({"enum": [f"b{n}" for n in range(1000)]}))
+    assert len(str(causes)) < 300_000
+    assert causes.reported()[-1].message == "Too many: further errors are omitted"
+
+
+@pytest.mark.parametrize(
+    "expensive",
+    [
+        {"anyOf": [{"minimum": number} for number in range(5000)]},
+        {"not": {"properties": {"a": {"pattern": "a.{900}c"}}}},
+        {"properties": {"a": {"default": "x" * 100_000}}},
+    ],
+    ids=["alternatives", "pattern", "default"],
+)
+def test_small_objects_of_an_expensive_schema_leave_the_loop(expensive: dict[str, Any]) -> None:
+    assert 10 * cost_of(Schema(list_of(expensive))) > LARGE
+
+
+def test_an_ordinary_schema_costs_nothing() -> None:
+    either = {"anyOf": [{"type": "integer"}, {"type": "string"}], "default": 80}
+    assert cost_of(Schema({"properties": {"port": either, "mode": {"enum": ["a", "b"]}}})) == 1

@@ -1,0 +1,42 @@
+"""Expressions are compiled with the types of custom kinds."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.registry.custom.rule_messages import TypeCheck
+from decube.parts.orchestrator.registry.custom.rule_types import type_faults
+from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
+from decube.parts.orchestrator.registry.custom.types import CustomType
+
+TEXT = {"type": "string"}
+SPEC = {
+    "size": {"type": "integer"},
+    "parts": {"type": "array", "items": {"type": "object", "properties": {"name": TEXT}}},
+    "by_name": {"type": "object", "additionalProperties": {"type": "number"}},
+    "odd": {"type": "object", "properties": {"a-b": TEXT}},
+    "grid": {"type": "array", "items": {"type": "array", "items": TEXT}},
+    "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": True},
+}
+SCHEMA = {"type": "object", "properties": {"spec": {"type": "object", "properties": SPEC}}}
+
+
+@pytest.mark.parametrize(
+    ("expression", "fault"),
+    [
+        ("object.spec.size > 1 && object.metadata.name != ''", ""),
+        ("object.spec.parts.all(one, one.name != '')", ""),
+        ("object.spec.by_name['a'] > 1.0 && object.spec.odd['a-b'] == 'c'", ""),
+        ("object.spec.grid[0][0] == 'a' && object.spec.free.any.thing == 1", ""),
+        ("object.spec.parts[0].size == 1", "undefined field 'size'"),
+        ("object.spec.by_name['a'] == 'b'", "no matching overload"),
+    ],
+)
+def test_an_expression_suits_the_schema(expression: str, fault: str) -> None:
+    custom = CustomType("things.example.com", msgspec.Raw(msgspec.json.encode(SCHEMA)))
+    kind = ResourceKind("example.com", "v1", "things", "Thing", True, (), custom=custom)  # noqa: FBT003
+    (result,) = type_faults(TypeCheck((expression,), {"object": outline_of(kind)}))
+    assert fault in result.error
+    assert bool(fault) is bool(result.error)

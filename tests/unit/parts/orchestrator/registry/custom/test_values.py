@@ -1,0 +1,194 @@
+"""Values of custom objects get the defaults and refusals of Kubernetes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+import pytest
+
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.registry.custom.types import CustomType, Scale
+from decube.parts.orchestrator.registry.rows import answered, decode, encode
+
+PORT = {
+    "type": "object",
+    "required": ["name"],
+    "properties": {
+        "name": {"type": "string", "maxLength": 5},
+        "number": {"type": "integer", "default": 80},
+    },
+}
+SPEC = {
+    "type": "object",
+    "required": ["size"],
+    "properties": {
+        "size": {"type": "string", "enum": ["small", "large"]},
+        "replicas": {"type": "integer", "minimum": 0, "maximum": 10, "default": 1},
+        "port": {"x-kubernetes-int-or-string": True},
+        "ports": {
+            "type": "array",
+            "x-kubernetes-list-type": "map",
+            "x-kubernetes-list-map-keys": ["name"],
+            "items": PORT,
+        },
+        "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": True},
+        "labels": {"type": "object", "additionalProperties": {"type": "string"}},
+        "since": {"type": "string", "format": "date-time", "nullable": True},
+        "host": {"type": "string", "pattern": "^[a-z]+$"},
+        "either": {
+            "type": "object",
+            "properties": {"a": {"type": "string"}, "b": {"type": "string"}},
+            "oneOf": [{"required": ["a"]}, {"required": ["b"]}],
+        },
+    },
+}
+SCHEMA = {"type": "object", "required": ["spec"], "properties": {"spec": SPEC}}
+WIDGETS = CustomType(
+    "widgets.example.com",
+    msgspec.Raw(msgspec.json.encode(SCHEMA)),
+    scale=Scale(".spec.replicas", ".status.replicas"),
+)
+
+
+def read(spec: Any) -> tuple[dict[str, Any], list[str]]:  # noqa: ANN401 - any JSON
+    unknown = Unknown()
+    return WIDGETS.read({"spec": spec}, unknown), unknown.paths
+
+
+def faults(spec: Any, before: Any = None) -> list[str]:  # noqa: ANN401 - any JSON
+    causes = Causes()
+    item, _ = read(spec)
+    if before is None:
+        WIDGETS.rules.check_create(item, causes)
+    else:
+        WIDGETS.rules.check_update(item, {"metadata": {}, "spec": before}, causes)
+    return [str(cause) for cause in causes]
+
+
+def test_defaults_are_set_and_unknown_fields_left_out() -> None:
+    sent = {"size": "small", "ports": [{"name": "a", "x": 1}], "y": 1, "free": {"z": [{"q": 1}]}}
+    item, unknown = read({**sent, "since": None, "port": None})
+    assert item["spec"] == {
+        "size": "small",
+        "replicas": 1,
+        "ports": [{"name": "a", "number": 80}],
+        "free": {"z": [{"q": 1}]},
+        "since": None,
+    }
+    assert unknown == ["spec.ports[0].x", "spec.y"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "wanted"),
+    [
+        ({}, ["spec.size: Required value"]),
+        (
+            {"size": "x"},
+            ['spec.size: Unsupported value: "x": supported values: "small", "large"'],
+        ),
+        (
+            {"size": "small", "replicas": "a"},
+            [
+                (
+                    'spec.replicas: Invalid value: "string": spec.replicas in body must be of type '
+                    'integer: "string"'
+                ),
+                (
+                    ".spec.replicas: Invalid value: 0: .spec.replicas accessor error: a is of the "
+                    "type string, expected int64"
+                ),
+            ],
+        ),
+        (
+            {"size": "small", "replicas": 11},
+            [
+                (
+                    "spec.replicas: Invalid value: 11: spec.replicas in body should be less "
+                    "than or equal to 10"
+                )
+            ],
+        ),
+        (
+            {"size": "small", "port": True},
+            [
+                (
+                    'spec.port: Invalid value: "boolean": spec.port in body must be of type '
+                    'integer,string: "boolean"'
+                )
+            ],
+        ),
+        (
+            {"size": "small", "ports": [{"name": "a"}, {"name": "a"}]},
+            ['spec.ports[1]: Duplicate value: {"name":"a"}'],
+        ),
+        (
+            {"size": "small", "ports": [{"name": "abcdefg"}]},
+            ["spec.ports[0].name: Too long: may not be more than 5 bytes"],
+        ),
+        (
+            {"size": "small", "labels": {"a": 1}},
+            [
+                (
+                    'spec.labels.a: Invalid value: "integer": spec.labels.a in body must be of '
+                    'type string: "integer"'
+                )
+            ],
+        ),
+        (
+            {"size": "small", "host": "A"},
+            ["spec.host: Invalid value: \"A\": spec.host in body should match '^[a-z]+$'"],
+        ),
+        (
+            {"size": "small", "since": "now"},
+            [
+                (
+                    'spec.since: Invalid value: "now": spec.since in body must be of type '
+                    'date-time: "now"'
+                )
+            ],
+        ),
+        (
+            {"size": "small", "either": {}},
+            [
+                (
+                    '<nil>: Invalid value: "": "spec.either" must validate one and only one schema '
+                    "(oneOf). Found none valid"
+                ),
+                "spec.either.a: Required value",
+            ],
+        ),
+        ({"size": "small", "since": None, "host": "a", "either": {"b": "x"}, "port": "http"}, []),
+    ],
+)
+def test_values_are_checked(spec: Any, wanted: list[str]) -> None:  # noqa: ANN401 - any JSON
+    assert faults(spec) == wanted
+
+
+def test_what_was_wrong_before_can_stay() -> None:
+    """Otherwise nothing could change an object after its definition became stricter."""
+    old = {"size": "small", "ports": [{"name": "abcdefg", "number": 1}]}
+    new = {"size": "large", "ports": [{"name": "abcdefg", "number": 1}, {"name": "b"}]}
+    assert faults(new, old) == []
+    assert faults({**new, "host": "A"}, old) != []
+
+
+def test_a_pattern_cannot_keep_the_server_busy() -> None:
+    text = msgspec.json.encode({"type": "object", "properties": {"a": {"pattern": "(a|a)*$"}}})
+    kind, causes = CustomType("a.b.c", msgspec.Raw(text)), Causes()
+    kind.rules.check_create({"metadata": {}, "a": "a" * 100_000 + "!"}, causes)
+    assert not causes
+
+
+def test_stored_objects_get_new_defaults() -> None:
+    """A default that was added to a definition was missing in objects from before."""
+    schema = {"type": "object", "properties": {"size": {"type": "integer", "default": 1}}}
+    custom = CustomType("widgets.example.com", msgspec.Raw(msgspec.json.encode(schema)))
+    plain = ResourceKind("example.com", "v1", "widgets", "Widget", is_namespaced=True, verbs=())
+    row = encode(plain, {"metadata": {"name": "a"}})
+    kind = replace(plain, custom=custom)
+    assert decode(kind, row, 7)["size"] == 1
+    assert msgspec.json.decode(answered(kind, row, 7)) == decode(kind, row, 7)

@@ -1,0 +1,128 @@
+"""The small core kinds get Kubernetes' defaults and refusals."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from typing import Any
+
+import pytest
+
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.types import type_of
+from decube.parts.orchestrator.registry.strategies.core.table import CORE_RULES
+
+NAMES = {
+    "Endpoints": "endpoints",
+    "ResourceQuota": "resourcequotas",
+}
+
+
+def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
+    """Return a new object as it is stored, and the fields that are wrong."""
+    names = {"apiVersion": "v1", "kind": kind}
+    sent = {**names, "metadata": {"name": "a", "namespace": "default"}, **fields}
+    item = read(sent, type_of("v1", kind), Unknown())
+    item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
+    rules, causes = CORE_RULES[NAMES.get(kind, f"{kind.lower()}s")], Causes()
+    rules.default(item)
+    rules.prepare_create(item)
+    rules.check_create(item, causes)
+    return item, [cause.field for cause in causes]
+
+
+def changed(kind: str, before: dict[str, Any], **spec: object) -> tuple[dict[str, Any], list[str]]:
+    """Return an object after a change of its spec, and the fields that are wrong."""
+    item, causes = deepcopy(before), Causes()
+    item["spec"] |= spec
+    rules = CORE_RULES[f"{kind.lower()}s"]
+    rules.default(item)
+    rules.prepare_update(item, before)
+    rules.check_update(item, before, causes)
+    return item, [cause.field for cause in causes]
+
+
+def test_plain_texts_of_a_secret_are_encoded() -> None:
+    item, faults = made("Secret", data={"a": "YQ=="}, stringData={"b": "ä"})
+    assert item["data"] == {"a": "YQ==", "b": "w6Q="}
+    assert item["type"] == "Opaque"
+    assert "stringData" not in item
+    assert faults == []
+
+
+def test_a_namespace_has_its_name_as_a_label() -> None:
+    item, _ = made("Namespace")
+    assert item["metadata"]["labels"] == {"kubernetes.io/metadata.name": "a"}
+    assert item["spec"] == {"finalizers": ["kubernetes"]}
+    assert item["status"] == {"phase": "Active"}
+
+
+def test_only_finalize_changes_the_finalizers_of_a_namespace() -> None:
+    before, _ = made("Namespace")
+    rules, item = CORE_RULES["namespaces"], {**deepcopy(before), "spec": {}}
+    rules.prepare_part(item, before, "finalize")
+    assert item["spec"] == {}
+    rules.prepare_update(item, before)
+    assert item["spec"] == before["spec"]
+
+
+def test_a_service_keeps_the_addresses_that_were_reserved() -> None:
+    before, _ = made("Service", spec={"type": "NodePort", "ports": [{"port": 80}]})
+    before["spec"] |= {"clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"]}
+    before["spec"]["ports"][0]["nodePort"] = 30080
+    sent = {name: value for name, value in before["spec"].items() if "cluster" not in name}
+    item = {**before, "spec": {**sent, "ports": [{"port": 80, "targetPort": 8080}]}}
+    CORE_RULES["services"].default(item)
+    CORE_RULES["services"].prepare_update(item, before)
+    assert item["spec"]["clusterIPs"] == ["10.96.0.5"]
+    assert item["spec"]["ports"][0]["nodePort"] == 30080
+    _, faults = changed("Service", before, clusterIP="10.96.0.6", clusterIPs=["10.96.0.6"])
+    assert faults == ["spec.clusterIPs[0]"]
+
+
+def test_an_external_name_has_no_address() -> None:
+    before, _ = made("Service", spec={"ports": [{"port": 80, "nodePort": 0}]})
+    before["spec"] |= {"clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"]}
+    item, faults = changed("Service", before, type="ExternalName", externalName="example.com")
+    assert item["spec"].keys().isdisjoint({"clusterIP", "clusterIPs", "ipFamilies"})
+    assert faults == []
+
+
+def test_a_bound_claim_can_only_grow() -> None:
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}}
+    before, faults = made("PersistentVolumeClaim", spec=spec)
+    before["status"] = {"phase": "Bound", "capacity": {"storage": "2Gi"}}
+    assert faults == []
+
+    def resized(size: str) -> list[str]:
+        resources = {"requests": {"storage": size}}
+        return changed("PersistentVolumeClaim", before, resources=resources)[1]
+
+    assert resized("3Gi") == []
+    assert resized("1Gi") == ["spec.resources.requests.storage"]
+    assert changed("PersistentVolumeClaim", before, accessModes=["ReadWriteMany"])[1] == ["spec"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "faults"),
+    [
+        ("ConfigMap", {"data": {"a/b": ""}}, ["data[a/b]"]),
+        ("Secret", {"type": "kubernetes.io/tls"}, ["data[tls.crt]", "data[tls.key]"]),
+        ("Service", {}, ["spec.ports"]),
+        (
+            "Node",
+            {"spec": {"taints": [{"key": "a", "effect": "x"}]}},
+            ["metadata.taints[0].effect"],
+        ),
+        ("Endpoints", {"subsets": [{}]}, ["subsets[0]"]),
+        ("ResourceQuota", {"spec": {"hard": {"pods": "1500m"}}}, ["spec.hard[pods]"]),
+        ("LimitRange", {"spec": {"limits": [{"type": "x"}]}}, ["spec.limits[0].type"]),
+        ("ReplicationController", {}, ["spec.selector", "spec.template"]),
+        ("Event", {"involvedObject": {"namespace": "b"}}, ["involvedObject.namespace"]),
+        ("PodTemplate", {}, ["template.spec.containers"]),
+    ],
+)
+def test_usual_mistakes_name_the_field(
+    kind: str, fields: dict[str, Any], faults: list[str]
+) -> None:
+    assert made(kind, **fields)[1] == faults

@@ -1,0 +1,112 @@
+"""Pods get Kubernetes' defaults, and keep what cannot change."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from typing import Any
+
+import pytest
+
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.registry.strategies.core.images import pull_policy
+from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
+    check_template,
+    default_pod_spec,
+)
+from decube.parts.orchestrator.registry.strategies.core.pods import Pods
+
+PODS = Pods()
+
+
+def pod(**spec: object) -> dict[str, Any]:
+    """Return a pod as it is stored."""
+    sent = {"spec": {"containers": [{"name": "main", "image": "nginx"}], **spec}}
+    item = read(sent, "core/v1.Pod", Unknown())
+    item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
+    PODS.default(item)
+    PODS.prepare_create(item)
+    return item
+
+
+def causes_of_change(before: dict[str, Any], **spec: object) -> list[str]:
+    item, causes = deepcopy(before), Causes()
+    item["spec"] |= spec
+    PODS.prepare_update(item, before)
+    PODS.check_update(item, before, causes)
+    return [cause.field for cause in causes]
+
+
+def test_a_small_pod_is_valid_with_its_defaults() -> None:
+    item, causes = pod(), Causes()
+    PODS.check_create(item, causes)
+    assert causes == []
+    assert item["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
+    assert item["spec"]["containers"][0]["imagePullPolicy"] == "Always"
+
+
+@pytest.mark.parametrize(
+    ("image", "policy"),
+    [
+        ("nginx", "Always"),
+        ("example.com:5000/a/nginx:latest", "Always"),
+        ("nginx:1", "IfNotPresent"),
+        (f"nginx@sha256:{'0' * 64}", "IfNotPresent"),
+        ("not an image", "IfNotPresent"),
+        ("a" * 1_000_000, "IfNotPresent"),
+    ],
+)
+def test_images_without_a_version_are_always_pulled(image: str, policy: str) -> None:
+    assert pull_policy(image) == policy
+
+
+@pytest.mark.parametrize(
+    ("requests", "limits", "quality"),
+    [
+        ({}, {"cpu": 1, "memory": "1Gi"}, "Guaranteed"),
+        ({}, {"cpu": 1}, "Burstable"),
+        ({"cpu": "500m"}, {"cpu": 1, "memory": 1}, "Burstable"),
+        ({}, {"example.com/gpu": 1}, "BestEffort"),
+    ],
+)
+def test_resources_decide_the_quality_of_service(
+    requests: dict[str, Any], limits: dict[str, Any], quality: str
+) -> None:
+    resources = {"requests": requests, "limits": limits}
+    item = pod(containers=[{"name": "main", "image": "a", "resources": resources}])
+    assert item["status"]["qosClass"] == quality
+
+
+def test_only_few_fields_of_a_pod_can_change() -> None:
+    before = pod(activeDeadlineSeconds=10)
+    image = [{**before["spec"]["containers"][0], "image": "nginx:2"}]
+    assert causes_of_change(before, containers=image, activeDeadlineSeconds=5) == []
+    assert causes_of_change(before, activeDeadlineSeconds=20) == ["spec.activeDeadlineSeconds"]
+    assert causes_of_change(before, restartPolicy="Never") == ["spec"]
+    assert causes_of_change(before, containers=None) == ["spec.containers", "spec.containers"]
+    assert causes_of_change(before, tolerations=[{"operator": "Exists"}]) == ["spec.tolerations"]
+
+
+def test_a_pod_without_containers_stays_a_record() -> None:
+    record = {"metadata": {}, "spec": {"containers": None, "nodeName": "a"}, "status": {}}
+    assert causes_of_change(record) == []
+    assert causes_of_change(record, containers=[{"name": "a"}]) == ["spec"]
+    assert PODS.grace_period_s(record, None) == 0
+
+
+def test_a_pod_stops_slowly_only_on_a_node() -> None:
+    assert PODS.grace_period_s(pod(), None) == 0
+    running = pod(nodeName="a")
+    assert PODS.grace_period_s(running, None) == 30
+    assert PODS.grace_period_s(running, 5) == 5
+    running["status"]["phase"] = "Succeeded"
+    assert PODS.grace_period_s(running, 5) == 0
+
+
+def test_a_template_is_checked_with_its_place() -> None:
+    template: dict[str, Any] = {"spec": {"containers": [{"name": "A", "image": "nginx"}]}}
+    template = read(template, "core/v1.PodTemplateSpec", Unknown())
+    causes = Causes()
+    default_pod_spec(template["spec"])
+    check_template(template, "spec.template", causes)
+    assert [cause.field for cause in causes] == ["spec.template.spec.containers[0].name"]

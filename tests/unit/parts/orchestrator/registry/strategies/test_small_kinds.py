@@ -1,0 +1,112 @@
+"""Kinds with few rules get the refusals of Kubernetes."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from typing import Any
+
+import pytest
+
+from decube.access.users import User
+from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.strategies.all import rules_of
+
+ADDRESSES = rules_of(kind_of("networking.k8s.io/v1", "IPAddress"))
+RANGES = rules_of(kind_of("networking.k8s.io/v1", "ServiceCIDR"))
+REQUESTS = rules_of(kind_of("certificates.k8s.io/v1", "CertificateSigningRequest"))
+
+
+@pytest.mark.parametrize(
+    ("name", "fault"),
+    [
+        ("10.9.8.7", ""),
+        ("fe80::42:1dff:fe84:f9e2", ""),
+        ("2001:DB8::1", 'must be in canonical form ("2001:db8::1")'),
+        ("web", "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"),
+    ],
+)
+def test_an_address_is_its_name(name: str, fault: str) -> None:
+    """Names of IPv6 addresses were refused, because they have colons."""
+    assert ADDRESSES.check_name(name) == fault
+
+
+def test_an_address_belongs_to_one_object() -> None:
+    causes = Causes()
+    ADDRESSES.check_create({"spec": {}}, causes)
+    item = {"spec": {"parentRef": {"resource": "services", "name": "a"}}}
+    other = {"spec": {"parentRef": {"resource": "services", "name": "b"}}}
+    ADDRESSES.check_update(item, item, causes)
+    ADDRESSES.check_update(item, other, causes)
+    assert [cause.field for cause in causes] == ["spec.parentRef", "spec.parentRef"]
+
+
+@pytest.mark.parametrize(
+    ("ranges", "fields"),
+    [
+        (["10.0.0.0/8", "2001:db8::/64"], []),
+        ([], ["spec.cidrs"]),
+        (["10.0.0.1/8"], ["spec.cidrs[0]"]),
+        (["10.0.0.0/8", "11.0.0.0/8"], ["spec.cidrs"]),
+    ],
+)
+def test_a_range_is_valid(ranges: list[str], fields: list[str]) -> None:
+    causes = Causes()
+    RANGES.check_create({"spec": {"cidrs": ranges}}, causes)
+    assert [cause.field for cause in causes] == fields
+
+
+def request(*conditions: str, certificate: str = "") -> dict[str, Any]:
+    """Return a request for a certificate with these conditions."""
+    made = [{"type": name, "status": "True"} for name in conditions]
+    names = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest"}
+    status = {"conditions": made, "certificate": certificate}
+    return {**names, "metadata": {"name": "a"}, "spec": {"request": ""}, "status": status}
+
+
+def test_a_request_for_a_certificate_names_its_creator() -> None:
+    """The creator was missing, and clients could write another one."""
+    item = request()
+    item["spec"] |= {"username": "admin", "groups": ["system:masters"]}
+    REQUESTS.set_creator(item, User(name="mia", groups=("staff",), method="token"))
+    groups = ["staff", "system:authenticated"]
+    assert item["spec"] == {"request": "", "username": "mia", "groups": groups}
+    changed = deepcopy(item)
+    changed["spec"]["username"] = "admin"
+    REQUESTS.prepare_update(changed, item)
+    assert changed["spec"]["username"] == "mia"
+
+
+def test_only_the_url_for_approvals_approves() -> None:
+    """A client that could only write the status could approve its own request."""
+    causes = Causes()
+    REQUESTS.check_status(request("Approved"), request(), causes)
+    REQUESTS.check_status(request("Failed", certificate="YQ=="), request(), causes)
+    assert [cause.field for cause in causes] == ["status.conditions"]
+    item = request("Approved")
+    REQUESTS.prepare_part(item, request(), "approval")
+    assert item["status"]["conditions"] == request("Approved")["status"]["conditions"]
+
+
+@pytest.mark.parametrize("kind", ["FlowSchema", "PriorityLevelConfiguration"])
+def test_metadata_can_change_with_the_status(kind: str) -> None:
+    """Annotations in a change of the status were ignored for these kinds."""
+    rules = rules_of(kind_of("flowcontrol.apiserver.k8s.io/v1", kind))
+    item = {"metadata": {"name": "a", "annotations": {"b": "c"}}, "spec": {}, "status": {}}
+    rules.prepare_status(item, {"metadata": {"name": "a"}, "spec": {}})
+    assert item["metadata"] == {"name": "a", "annotations": {"b": "c"}}
+
+
+def test_the_name_of_a_role_can_have_colons() -> None:
+    """Charts could not create their roles for system components."""
+    rules = rules_of(kind_of("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))
+    assert rules.check_name("metrics-server:system:auth-delegator") == ""
+    item = {"roleRef": {"name": "view"}, "subjects": [{"kind": "User", "name": "mia"}]}
+    rules.default(item)
+    assert item == {
+        "roleRef": {"name": "view", "apiGroup": "rbac.authorization.k8s.io"},
+        "subjects": [{"kind": "User", "name": "mia", "apiGroup": "rbac.authorization.k8s.io"}],
+    }
+    causes = Causes()
+    rules.check_change({**item, "roleRef": {"name": "admin"}}, item, causes)
+    assert [cause.field for cause in causes] == ["roleRef"]

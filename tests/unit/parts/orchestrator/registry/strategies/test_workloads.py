@@ -1,0 +1,185 @@
+"""Workloads get the defaults and refusals of a real kube-apiserver."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Resources
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+Object = dict[str, Any]
+LABELS = {"app": "a"}
+POD = {"containers": [{"name": "a", "image": "a:1"}]}
+APP = {
+    "selector": {"matchLabels": LABELS},
+    "template": {"metadata": {"labels": LABELS}, "spec": POD},
+}
+JOB = {"template": {"spec": {**POD, "restartPolicy": "Never"}}}
+CRON = {"schedule": "* * * * *", "jobTemplate": {"spec": JOB}}
+TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}
+GROUPS = {
+    "CronJob": "batch/v1",
+    "Job": "batch/v1",
+    "PodDisruptionBudget": "policy/v1",
+    "HorizontalPodAutoscaler": "autoscaling/v2",
+}
+
+
+@pytest.fixture
+async def resources() -> AsyncIterator[Resources]:
+    async with embedded() as store:
+        made = Resources(store, ManualClock(), SequentialIds())
+        await made.create(kind_of("v1", "Namespace"), {"metadata": {"name": "a"}}, WriteOptions())
+        yield made
+
+
+async def create(resources: Resources, kind: str, spec: Object) -> Object:
+    item = {"metadata": {"name": "a", "namespace": "a"}, "spec": spec}
+    return await resources.create(kind_of(GROUPS.get(kind, "apps/v1"), kind), item, WriteOptions())
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "causes"),
+    [
+        ("Deployment", {**APP, "replicas": -1}, ["spec.replicas: Invalid value: -1: must be"]),
+        (
+            "Deployment",
+            {"template": APP["template"]},
+            [
+                "spec.selector: Required value",
+                'spec.template.metadata.labels: Invalid value: {"app":"a"}: `selector` does not',
+            ],
+        ),
+        (
+            "Deployment",
+            {**APP, "strategy": {"type": "Foo"}},
+            ['spec.strategy: Unsupported value: {"Type":"Foo","RollingUpdate":null}: supported'],
+        ),
+        (
+            "Deployment",
+            {**APP, "minReadySeconds": 700},
+            ["spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReady"],
+        ),
+        (
+            "StatefulSet",
+            {**APP, "podManagementPolicy": "x"},
+            ["spec.podManagementPolicy: Invalid value: \"x\": must be 'OrderedReady' or"],
+        ),
+        (
+            "DaemonSet",
+            {**APP, "updateStrategy": {"rollingUpdate": {"maxSurge": 1}}},
+            ["spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: 1: may not be set when"],
+        ),
+        (
+            "Job",
+            {"template": {"spec": POD}},
+            ['spec.template.spec.restartPolicy: Required value: valid values: "OnFailure",'],
+        ),
+        (
+            "Job",
+            {**JOB, "maxFailedIndexes": 1},
+            [
+                "spec.backoffLimitPerIndex: Required value: when maxFailedIndexes is specified",
+                "spec.maxFailedIndexes: Invalid value: 1: requires indexed completion mode",
+            ],
+        ),
+        (
+            "CronJob",
+            {**CRON, "schedule": "0 0 * * 7"},
+            ['spec.schedule: Invalid value: "0 0 * * 7": end of range (7) above maximum (6): 7'],
+        ),
+        (
+            "CronJob",
+            {**CRON, "timeZone": "x/y"},
+            ['spec.timeZone: Invalid value: "x/y": unknown time zone x/y'],
+        ),
+        (
+            "PodDisruptionBudget",
+            {"maxUnavailable": "120%"},
+            ['spec.maxUnavailable: Invalid value: "120%": must not be greater than 100%'],
+        ),
+        (
+            "HorizontalPodAutoscaler",
+            {"scaleTargetRef": TARGET, "maxReplicas": 1, "minReplicas": 3},
+            ["spec.maxReplicas: Invalid value: 1: must be greater than or equal to `minReplicas`"],
+        ),
+    ],
+)
+async def test_an_invalid_spec_has_all_causes(
+    resources: Resources, kind: str, spec: Object, causes: list[str]
+) -> None:
+    with pytest.raises(Refused) as refused:
+        await create(resources, kind, spec)
+    found = [f"{one['field']}: {one['message']}" for one in refused.value.details["causes"]]
+    assert len(found) == len(causes)
+    for text, start in zip(found, causes, strict=True):
+        assert text.startswith(start)
+
+
+async def test_a_job_selects_its_own_pods(resources: Resources) -> None:
+    made = await create(resources, "Job", JOB)
+    uid = made["metadata"]["uid"]
+    assert made["spec"]["selector"] == {"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}
+    assert made["metadata"]["labels"] == made["spec"]["template"]["metadata"]["labels"]
+    assert (made["spec"]["completions"], made["spec"]["backoffLimit"]) == (1, 6)
+
+
+async def test_annotations_of_a_deployment_are_counted_as_changes(resources: Resources) -> None:
+    await create(resources, "Deployment", APP)
+
+    def annotate(item: Object) -> Object:
+        return {**item, "metadata": {**item["metadata"], "annotations": {"a": "b"}}}
+
+    kind, place = kind_of("apps/v1", "Deployment"), ("a", "a")
+    status = WriteOptions(subresource="status")
+    assert (await resources.update(kind, place, annotate, status))["metadata"]["generation"] == 1
+    removed = await resources.update(
+        kind,
+        place,
+        lambda item: {**item, "metadata": {"name": "a", "namespace": "a"}},
+        WriteOptions(),
+    )
+    assert removed["metadata"]["generation"] == 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "field"),
+    [
+        ("Deployment", APP, "selector"),
+        ("StatefulSet", APP, "serviceName"),
+        ("Job", JOB, "template"),
+        ("Job", JOB, "completions"),
+    ],
+)
+async def test_some_fields_cannot_change(
+    resources: Resources, kind: str, spec: Object, field: str
+) -> None:
+    made = await create(resources, kind, spec)
+    template = {**made["spec"]["template"], "metadata": {"labels": {**LABELS, "b": "c"}}}
+    values: Object = {
+        "selector": {"matchLabels": {"app": "a", "b": "c"}},
+        "serviceName": "other",
+        "template": {
+            **template,
+            "metadata": {"labels": {**made["spec"]["template"]["metadata"]["labels"], "b": "c"}},
+        },
+        "completions": 7,
+    }
+    changes = {field: values[field], **({"template": template} if field == "selector" else {})}
+    with pytest.raises(Refused, match=f"spec.{field}: .*field is immutable"):
+        await resources.update(
+            kind_of(GROUPS.get(kind, "apps/v1"), kind),
+            ("a", "a"),
+            lambda item: {**item, "spec": {**item["spec"], **changes}},
+            WriteOptions(),
+        )

@@ -1,0 +1,55 @@
+"""Clients of `autoscaling/v1` see and keep what only `autoscaling/v2` has."""
+
+from __future__ import annotations
+
+import json
+
+from decube.parts.orchestrator.registry.autoscaler_versions import (
+    older_autoscaler,
+    stored_autoscaler,
+)
+
+MEMORY = {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1Gi"}}
+CPU = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}
+METRICS = [{"type": "Resource", "resource": one} for one in (MEMORY, CPU)]
+STORED = {
+    "metadata": {"name": "web"},
+    "spec": {
+        "maxReplicas": 5,
+        "metrics": METRICS,
+        "behavior": {"scaleUp": {"selectPolicy": "Max"}},
+    },
+    "status": {"currentReplicas": 1, "conditions": [{"type": "AbleToScale"}]},
+}
+
+
+def test_annotations_show_what_the_older_version_lacks() -> None:
+    found = older_autoscaler(STORED)
+    assert found["spec"] == {"maxReplicas": 5, "targetCPUUtilizationPercentage": 50}
+    assert found["status"] == {"currentReplicas": 1}
+    shown = {
+        name.rpartition("/")[2]: json.loads(text)
+        for name, text in found["metadata"]["annotations"].items()
+    }
+    assert shown == {
+        "metrics": [
+            {"type": "Resource", "resource": {"name": "memory", "targetAverageValue": "1Gi"}}
+        ],
+        "behavior": {"ScaleUp": {"SelectPolicy": "Max"}},
+        "conditions": [{"type": "AbleToScale"}],
+    }
+
+
+def test_an_update_by_an_older_client_keeps_the_rest() -> None:
+    changed = older_autoscaler(STORED)
+    changed["spec"]["targetCPUUtilizationPercentage"] = 70
+    found = stored_autoscaler(changed, STORED)
+    assert found["spec"]["metrics"][0] == METRICS[0]
+    assert found["spec"]["metrics"][1]["resource"]["target"]["averageUtilization"] == 70
+    assert found["spec"]["behavior"] == STORED["spec"]["behavior"]
+    assert (found["metadata"], found["status"]) == (STORED["metadata"], STORED["status"])
+
+
+def test_a_new_autoscaler_without_a_target_gets_the_usual_one() -> None:
+    found = stored_autoscaler({"metadata": {}, "spec": {"maxReplicas": 5}})
+    assert found["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 80

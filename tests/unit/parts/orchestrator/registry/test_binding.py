@@ -1,0 +1,105 @@
+"""Pods are assigned to nodes, one by another scheduler or many at once."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.batches import Update
+from decube.parts.orchestrator.registry.binding import PODS, bound
+from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.rows import read_row
+from decube.parts.orchestrator.registry.service import Resources
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.model.kinds import Object
+    from decube.store.protocol import Store
+
+
+@pytest.fixture
+async def store() -> AsyncIterator[Store]:
+    async with embedded() as opened:
+        yield opened
+
+
+@pytest.fixture
+async def resources(store: Store) -> Resources:
+    made = Resources(store, ManualClock(), SequentialIds())
+    spaces = kind_of("v1", "Namespace")
+    await made.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
+    for name in ("a", "b"):
+        container = {"name": "main", "image": "web"}
+        metadata = {"name": name, "namespace": "default"}
+        pod = {"metadata": metadata, "spec": {"containers": [container]}}
+        await made.create(PODS, pod, WriteOptions())
+    return made
+
+
+async def test_a_pod_is_bound_once(resources: Resources) -> None:
+    place, options = ("default", "a"), WriteOptions()
+    binding = {
+        "target": {"kind": "Node", "name": "node-1"},
+        "metadata": {"annotations": {"x": "1"}},
+    }
+    await resources.bind(place, binding, WriteOptions(is_dry_run=True))
+    await resources.bind(place, binding, options)
+    pod = await resources.get(PODS, *place)
+    assert pod["spec"]["nodeName"] == "node-1"
+    assert pod["metadata"]["annotations"] == {"x": "1"}
+    (scheduled,) = pod["status"]["conditions"]
+    assert (scheduled["type"], scheduled["status"]) == ("PodScheduled", "True")
+    text = 'pods/binding "a": pod a is already assigned to node "node-1"'
+    with pytest.raises(Refused, match=text) as refused:
+        await resources.bind(place, binding, options)
+    assert refused.value.reason == "Conflict"
+
+
+async def test_a_binding_needs_a_node(resources: Resources) -> None:
+    with pytest.raises(Refused, match=r"target\.name: Required value"):
+        await resources.bind(("default", "a"), {"target": {}}, WriteOptions())
+
+
+async def test_a_binding_is_for_the_pod_of_its_url(resources: Resources) -> None:
+    binding = {"metadata": {"name": "b"}, "target": {"name": "node-1"}}
+    with pytest.raises(Refused, match="name in URL does not match"):
+        await resources.bind(("default", "a"), binding, WriteOptions())
+
+
+def to_node(pod: Object) -> Object:
+    return bound(pod, "node-1", "2026-01-01T00:00:00Z")
+
+
+async def test_many_pods_change_though_others_changed_them(
+    resources: Resources, store: Store
+) -> None:
+    rows = [await read_row(store, PODS, "default", name) for name in ("a", "b")]
+    label = {"new": "yes"}
+    await resources.update(
+        PODS,
+        ("default", "a"),
+        lambda pod: {**pod, "metadata": {**pod["metadata"], "labels": label}},
+        WriteOptions(),
+    )
+    revisions = await resources.change_many(PODS, [Update(row, to_node) for row in rows])
+    assert revisions[0] == revisions[1] > 0
+    pod = await resources.get(PODS, "default", "a")
+    assert (pod["metadata"]["labels"], pod["spec"]["nodeName"]) == (label, "node-1")
+
+
+@pytest.mark.parametrize("together", [True, False])
+async def test_a_deleted_pod_stops_only_its_group(
+    resources: Resources, store: Store, *, together: bool
+) -> None:
+    rows = [await read_row(store, PODS, "default", name) for name in ("a", "b")]
+    await resources.delete(PODS, "default", "a", DeleteOptions(grace_period_seconds=0))
+    updates = [Update(row, to_node) for row in rows]
+    revisions = await resources.change_many(PODS, updates, together=together)
+    assert [bool(revision) for revision in revisions] == [False, not together]

@@ -1,0 +1,51 @@
+"""Events say what happened to an object, each once."""
+
+from __future__ import annotations
+
+import asyncio
+
+from tests.support.stores import embedded
+from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.event_recording import (
+    EVENTS,
+    EventRecorder,
+    Note,
+    Reference,
+)
+from decube.parts.orchestrator.registry.feeds import Feed
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.rows import decode
+from decube.parts.orchestrator.registry.service import Resources
+
+
+async def test_a_repeated_event_is_counted_and_written_later() -> None:
+    async with embedded() as store:
+        clock = ManualClock()
+        resources, feed = Resources(store, clock, SequentialIds()), Feed(store, EVENTS)
+        spaces = kind_of("v1", "Namespace")
+        await resources.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
+        recorder = EventRecorder(resources, clock, "tester")
+        tasks = [asyncio.create_task(recorder.run()), asyncio.create_task(feed.cache.run())]
+        await feed.cache.wait_until_loaded()
+        lost = Note(Reference("v1", "Pod", "gone", "a", "1"), "Lost", "its namespace is gone")
+        again = Note(Reference("v1", "Pod", "default", "a", "1"), "Again", "it happened")
+        for note in (lost, again, again, again):
+            recorder.record(note)
+        await wait_until_asleep(clock)
+        seen = feed.cache.revision
+        assert not len(feed.cache)
+        await clock.advance(1)
+        async with asyncio.timeout(WAIT_S_MAX):
+            async for changes in feed.cache.watch(seen):
+                entry = changes[-1].after
+                assert entry is not None
+                if (event := decode(EVENTS, entry.row.value, 0))["count"] == 3:
+                    break
+        assert (event["reason"], event["message"], len(feed.cache)) == ("Again", "it happened", 1)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

@@ -1,0 +1,97 @@
+"""Renewals of node leases cost no write."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.listing import ListQuery, read_page
+from decube.parts.orchestrator.registry.node_leases import LEASES, NAMESPACE, NodeLeases
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.selection import Selection
+from decube.parts.orchestrator.registry.service import Resources
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.model.kinds import Object
+
+PLACE = (NAMESPACE, "n1")
+
+
+class Server:
+    """The leases as one server sees them."""
+
+    def __init__(self, store: Any, clock: ManualClock) -> None:  # noqa: ANN401
+        self.is_leader = True
+        self.clock = clock
+        self.store = NodeLeases(store, clock, lambda: self.is_leader)
+        self.resources = Resources(self.store, clock, SequentialIds(), self.store)
+
+    async def renew(self, time: str, manager: str = "kubelet", **spec: object) -> Object:
+        """Write the lease with a new time."""
+
+        def change(item: Object) -> Object:
+            return {**item, "spec": {**item["spec"], "renewTime": time, **spec}}
+
+        return await self.resources.update(LEASES, PLACE, change, WriteOptions(manager=manager))
+
+
+@pytest.fixture
+async def server() -> AsyncIterator[Server]:
+    async with embedded() as store:
+        made = Server(store, ManualClock())
+        spaces = kind_of("v1", "Namespace")
+        await made.resources.create(spaces, {"metadata": {"name": NAMESPACE}}, WriteOptions())
+        lease = {
+            "metadata": {"name": "n1", "namespace": NAMESPACE},
+            "spec": {"holderIdentity": "n1", "renewTime": "2026-01-01T00:00:00.000000Z"},
+        }
+        await made.resources.create(LEASES, lease, WriteOptions(manager="kubelet"))
+        yield made
+
+
+async def test_a_renewal_is_read_but_not_written(server: Server) -> None:
+    before = await server.resources.revision()
+    made = await server.renew("2026-01-01T00:00:10Z")
+    found = await server.resources.get(LEASES, *PLACE)
+    assert found == made
+    assert found["spec"]["renewTime"] == "2026-01-01T00:00:10.000000Z"
+    page = await read_page(server.store, LEASES, ListQuery(selection=Selection(LEASES)))
+    assert b"00:00:10.0" in page.rows[0].value
+    assert await server.resources.revision() == before
+    assert server.store.renewed_s("n1") == server.clock.monotonic_s()
+
+
+async def test_other_changes_are_written_with_the_latest_time(server: Server) -> None:
+    before = await server.renew("2026-01-01T00:00:10Z")
+    after = await server.renew("2026-01-01T00:00:20Z", leaseDurationSeconds=40)
+    assert after["metadata"]["resourceVersion"] != before["metadata"]["resourceVersion"]
+    assert await server.resources.get(LEASES, *PLACE) == after
+
+
+async def test_another_client_takes_the_time_over_with_a_write(server: Server) -> None:
+    after = await server.renew("2026-01-01T00:00:10Z", manager="kubectl-edit")
+    assert "kubectl-edit" in {one["manager"] for one in after["metadata"]["managedFields"]}
+
+
+async def test_a_server_that_does_not_lead_stores_every_second_renewal(server: Server) -> None:
+    server.is_leader = False
+    revisions = []
+    for number in range(1, 7):
+        await server.clock.advance(10)
+        found = await server.renew(f"2026-01-01T00:00:0{number}Z")
+        revisions.append(found["metadata"]["resourceVersion"])
+    assert len(set(revisions)) == 4
+
+
+async def test_renewals_of_a_client_without_a_name_are_not_written(server: Server) -> None:
+    """The managed fields call it `unknown`, so each of its renewals was written."""
+    first = await server.renew("2026-01-01T00:00:10Z", manager="")
+    second = await server.renew("2026-01-01T00:00:20Z", manager="")
+    assert second["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]

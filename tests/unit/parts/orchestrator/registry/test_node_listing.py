@@ -1,0 +1,90 @@
+"""The pods of a node are found without reading all others."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.stores import embedded
+
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.feeds import Feed
+from decube.parts.orchestrator.registry.listing import PIECE_BYTES, ListQuery
+from decube.parts.orchestrator.registry.node_listing import listing_of
+from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.selection import read_selection
+from decube.store.types import Put, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.store.protocol import Store
+
+POD = kind_of("v1", "Pod")
+ROUNDS = 20
+
+
+@pytest.fixture
+async def store() -> AsyncIterator[Store]:
+    async with embedded() as opened:
+        yield opened
+
+
+async def write(store: Store, namespace: str, name: str, node: str, text: str = "") -> int:
+    spec = {"nodeName": node, "containers": [{"name": "a"}], "text": text}
+    item = {"metadata": {"namespace": namespace, "name": name, "uid": name}, "spec": spec}
+    put = Put(POD.key(namespace, name), encode(POD, item))
+    return (await store.txn(Txn(success=(put,)))).revision
+
+
+async def names(store: Store, feed: Feed, query: ListQuery) -> tuple[list[str], str]:
+    listing = listing_of(store, feed, query)
+    rows = await listing.next()
+    assert listing.is_complete
+    return [POD.identity(row.key)[1] for row in rows], listing.token
+
+
+async def test_a_list_has_all_earlier_writes(store: Store) -> None:
+    """Each agent that started had the server read and decode the pods of all nodes."""
+    of_node = read_selection(POD, "", "spec.nodeName=one")
+    feed = Feed(store, POD)
+    running = asyncio.create_task(feed.run())
+    expected = []
+    for number in range(ROUNDS):
+        await write(store, "a", f"other-{number}", "two")
+        await write(store, "a", f"pod-{number:02}", "one")
+        expected.append(f"pod-{number:02}")
+        assert await names(store, feed, ListQuery(selection=of_node)) == (expected, "")
+    await write(store, "b", "elsewhere", "one")
+    assert (await names(store, feed, ListQuery(selection=of_node, namespace="a")))[0] == expected
+    running.cancel()
+
+
+async def test_a_limited_list_continues(store: Store) -> None:
+    of_node = read_selection(POD, "", "spec.nodeName=one")
+    feed = Feed(store, POD)
+    running = asyncio.create_task(feed.run())
+    for number in range(5):
+        await write(store, "a", f"pod-{number}", "one")
+    first, token = await names(store, feed, ListQuery(selection=of_node, limit=3))
+    await write(store, "a", "pod-9", "one")
+    rest, end = await names(store, feed, ListQuery(selection=of_node, token=token))
+    assert (first, rest, end) == (["pod-0", "pod-1", "pod-2"], ["pod-3", "pod-4"], "")
+    running.cancel()
+
+
+async def test_large_pods_of_a_node_are_listed_in_pieces(store: Store) -> None:
+    """The answer had all of them in memory, up to 1.5 MiB for each."""
+    feed = Feed(store, POD)
+    running = asyncio.create_task(feed.run())
+    for number in range(5):
+        await write(store, "a", f"pod-{number}", "one", text="x" * PIECE_BYTES)
+    of_node = read_selection(POD, "", "spec.nodeName=one")
+    listing = listing_of(store, feed, ListQuery(selection=of_node))
+    found = []
+    while not listing.is_complete:
+        (row,) = await listing.next()
+        found.append(POD.identity(row.key)[1])
+    assert found == [f"pod-{number}" for number in range(5)]
+    running.cancel()

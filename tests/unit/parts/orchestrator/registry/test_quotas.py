@@ -1,0 +1,160 @@
+"""Objects are created only while all quotas of their namespace have room."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.reviewed_resources import opened as reviewed
+from tests.support.stores import embedded
+
+from decube.kit.clock import SystemClock
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
+from decube.parts.orchestrator.registry.quotas.usage import PODS, QUOTAS, SERVICES, usage_of
+from decube.parts.orchestrator.registry.service import Resources
+
+if TYPE_CHECKING:
+    from decube.store.protocol import Store
+
+MAPS = kind_of("v1", "ConfigMap")
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+async def create_maps(store: Store, server: str) -> int:
+    """Create ten ConfigMaps at once as one server does, and return how many were allowed."""
+    feeds = Feeds(store)
+    resources = Resources(
+        store, SystemClock(), RandomIds(), known=Known(store, feeds, SystemClock())
+    )
+
+    async def create(number: int) -> bool:
+        item = {"metadata": {"name": f"{server}-{number}", "namespace": "default"}}
+        try:
+            await resources.create(MAPS, item, WriteOptions())
+        except Refused as refused:
+            return "exceeded quota: few, requested: configmaps=1" not in refused.message
+        return True
+
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(feeds.run())
+        allowed = await asyncio.gather(*map(create, range(10)))
+        assert not await resources.can_copy(MAPS, "default")
+        running.cancel()
+    return sum(allowed)
+
+
+async def test_two_servers_never_exceed_a_quota() -> None:
+    async with embedded() as store:
+        resources = Resources(store, SystemClock(), RandomIds())
+        namespace = {"metadata": {"name": "default"}}
+        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        hard = {"configmaps": "7"}
+        quota = {"metadata": {"name": "few", "namespace": "default"}, "spec": {"hard": hard}}
+        await resources.create(QUOTAS, quota, WriteOptions())
+        status = {"hard": hard, "used": {"configmaps": "0"}}
+        options = WriteOptions(subresource="status")
+        place = ("default", "few")
+        await resources.update(QUOTAS, place, lambda item: {**item, "status": status}, options)
+        assert sum(await asyncio.gather(create_maps(store, "a"), create_maps(store, "b"))) == 7
+        found = await resources.get(QUOTAS, *place)
+        assert found["status"]["used"] == {"configmaps": "7"}
+
+
+def pod(**spec: object) -> dict[str, Any]:
+    return {"metadata": {}, "spec": {"containers": [], **spec}}
+
+
+def test_a_pod_uses_the_most_that_its_containers_need_at_once() -> None:
+    def container(amount: str, **fields: object) -> dict[str, Any]:
+        return {"resources": {"requests": {"cpu": amount}}, **fields}
+
+    item = pod(
+        containers=[container("500m"), container("1")],
+        initContainers=[container("100m", restartPolicy="Always"), container("2")],
+        overhead={"cpu": "10m"},
+    )
+    used = usage_of(PODS, item, NOW)
+    assert {name: str(amount) for name, amount in used.items()} == {
+        "count/pods": "1",
+        "pods": "1",
+        "cpu": "2110m",
+        "requests.cpu": "2110m",
+    }
+    ended = {**item, "status": {"phase": "Succeeded"}}
+    assert usage_of(PODS, ended, NOW).keys() == {"count/pods"}
+
+
+def test_node_ports_are_counted() -> None:
+    service = {"metadata": {}, "spec": {"type": "NodePort", "ports": [{}, {}]}}
+    assert str(usage_of(SERVICES, service, NOW)["services.nodeports"]) == "2"
+
+
+@pytest.mark.parametrize(
+    ("spec", "scopes"),
+    [
+        ({"activeDeadlineSeconds": 5}, {"Terminating", "BestEffort"}),
+        ({"priorityClassName": "high"}, {"NotTerminating", "BestEffort", "PriorityClass"}),
+    ],
+)
+def test_a_quota_counts_pods_in_its_scope(spec: dict[str, Any], scopes: set[str]) -> None:
+    known = ("Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "PriorityClass")
+    matching = {
+        scope for scope in known if is_in_scope({"spec": {"scopes": [scope]}}, PODS, pod(**spec))
+    }
+    assert matching == scopes
+
+
+async def test_an_update_is_charged_for_what_it_needs_more() -> None:
+    """Claims could grow, and Services become load balancers, without a look at the quotas."""
+    hard = {"requests.storage": "5Gi", "services.loadbalancers": "0"}
+    quota = {"metadata": {"name": "few", "namespace": "default"}, "spec": {"hard": hard}}
+    used = {"requests.storage": "2Gi", "services.loadbalancers": "0"}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}}
+    spec["storageClassName"] = "growing"
+    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": spec}
+    service = {
+        "metadata": {"name": "web", "namespace": "default"},
+        "spec": {"ports": [{"port": 1}]},
+    }
+    grows = {
+        "metadata": {"name": "growing"}, "provisioner": "a.b", "allowVolumeExpansion": True
+    }  # fmt: skip
+    claims, status = kind_of("v1", "PersistentVolumeClaim"), WriteOptions(subresource="status")
+    async with reviewed() as resources:
+        await resources.create(kind_of("storage.k8s.io/v1", "StorageClass"), grows, WriteOptions())
+        await resources.create(claims, claim, WriteOptions())
+        await resources.create(SERVICES, service, WriteOptions())
+        bound = {"phase": "Bound", "capacity": {"storage": "2Gi"}}
+        place = ("default", "data")
+        await resources.update(claims, place, lambda item: {**item, "status": bound}, status)
+        await resources.create(QUOTAS, quota, WriteOptions())
+        counted = {"hard": hard, "used": used}
+        few = ("default", "few")
+        await resources.update(QUOTAS, few, lambda item: {**item, "status": counted}, status)
+
+        async def grow(size: str) -> None:
+            def change(item: Any) -> Any:  # noqa: ANN401 - any JSON
+                item["spec"]["resources"]["requests"]["storage"] = size
+                return item
+
+            await resources.update(claims, place, change, WriteOptions())
+
+        await grow("4Gi")
+        with pytest.raises(Refused, match=r"requested: requests\.storage=2Gi, used: .*=4Gi"):
+            await grow("6Gi")
+        with pytest.raises(Refused, match=r"requested: services\.loadbalancers=1"):
+            await resources.update(
+                SERVICES,
+                ("default", "web"),
+                lambda item: {**item, "spec": {**item["spec"], "type": "LoadBalancer"}},
+                WriteOptions(),
+            )
+        assert (await resources.get(QUOTAS, *few))["status"]["used"]["requests.storage"] == "4Gi"

@@ -1,0 +1,66 @@
+"""Strategic merge patches."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.registry.patches.strategic import patch_object
+
+SPEC = "core/v1.PodSpec"
+
+
+def containers(*names: str) -> list[dict[str, Any]]:
+    return [{"name": name, "image": "1"} for name in names]
+
+
+def patched(patch: dict[str, Any]) -> list[str]:
+    """Return the names and images of `a`, `b` and `c` after a patch."""
+    found = patch_object({"containers": containers("a", "b", "c")}, patch, SPEC)["containers"]
+    return [f"{one['name']}{one.get('image', '')}" for one in found]
+
+
+@pytest.mark.parametrize(
+    ("patch", "wanted"),
+    [
+        ({"containers": [{"name": "b", "image": "2"}]}, ["a1", "b2", "c1"]),
+        ({"containers": [{"name": "b", "$patch": "delete"}]}, ["a1", "c1"]),
+        ({"containers": [{"name": "d"}]}, ["d", "a1", "b1", "c1"]),
+        ({"containers": [{"name": "c"}, {"name": "d"}, {"name": "a"}]}, ["b1", "c1", "d", "a1"]),
+        ({"containers": [{"name": "d"}, {"$patch": "replace"}]}, ["d"]),
+        ({"containers": [{"name": "b", "image": None}]}, ["a1", "b", "c1"]),
+        (
+            {"$setElementOrder/containers": [{"name": "c"}, {"name": "a"}]},
+            ["b1", "c1", "a1"],
+        ),
+        (
+            {
+                "$setElementOrder/containers": [{"name": "d"}, {"name": "a"}],
+                "containers": [{"name": "d"}],
+            },
+            ["d", "a1", "b1", "c1"],
+        ),
+    ],
+)
+def test_lists_are_merged_by_their_key(patch: dict[str, Any], wanted: list[str]) -> None:
+    assert patched(patch) == wanted
+
+
+def test_texts_are_added_and_removed() -> None:
+    metadata = {"finalizers": ["a", "b"]}
+    patch = {"finalizers": ["c", "a"], "$deleteFromPrimitiveList/finalizers": ["b"]}
+    found = patch_object(metadata, patch, "meta/v1.ObjectMeta")
+    assert found == {"finalizers": ["c", "a"]}
+
+
+def test_other_fields_of_a_union_are_removed() -> None:
+    patch = {"$retainKeys": ["type"], "type": "Recreate"}
+    strategy = {"type": "RollingUpdate", "rollingUpdate": {}}
+    assert patch_object(strategy, patch, "apps/v1.DeploymentStrategy") == {"type": "Recreate"}
+
+
+def test_an_item_without_its_key_is_refused() -> None:
+    with pytest.raises(Refused, match="merge key: name"):
+        patched({"containers": [{"image": "2"}]})
