@@ -64,6 +64,7 @@ check: build ## format, lint, types, layers, licences, generated files, sizes
 	$(BIN)/python tools/licences.py
 	$(BIN)/python tools/genproto.py --check
 	$(BIN)/python tools/gendocs.py --check
+	$(BIN)/python tools/kubernetes_stubs.py --check
 	$(BIN)/pytest tests/tidy -q
 
 test: rust-test python-test ## run everything that a change must pass

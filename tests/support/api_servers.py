@@ -35,11 +35,11 @@ from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.node_leases import NodeLeases
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.serving.rest.drain import Drain
 
@@ -192,10 +192,10 @@ class OwnApi:
     def __init__(self, store: Store, *, is_reviewed: bool = False, limits: Limits = LIMITS) -> None:
         clock = self.clock = ManualClock()
         leases = NodeLeases(store, clock, lambda: True)
-        self.guard, self.feeds = Owners(), Feeds(leases)
-        known = Known(leases, self.feeds, clock)
+        self.guard, self.feeds = Owners(), WatchCaches(leases)
+        known = Listers(leases, self.feeds, clock)
         reviewing = known if is_reviewed else None
-        self.resources = Resources(leases, clock, SequentialIds(), leases, known=reviewing)
+        self.resources = Registry(leases, clock, SequentialIds(), leases, known=reviewing)
         routes = Routes(
             leases,
             self.resources,

@@ -17,10 +17,10 @@ from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.autoscaling.running import Autoscaling
 from decube.parts.orchestrator.controllers.all import controllers, planners
 from decube.parts.orchestrator.health import OrchestratorHealth
-from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.rows import decode
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.reconcile.supervisor import Supervisor
@@ -29,7 +29,7 @@ from decube.store.types import Put, Txn
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 
@@ -40,8 +40,8 @@ class ControlPlane:
         self.store, self.clock = store, SystemClock()
         self.api = OwnApi(store, is_reviewed=True)
         self.feeds = self.api.feeds
-        known = Known(store, self.feeds, self.clock)
-        self.resources = Resources(store, self.clock, RandomIds(), known=known)
+        known = Listers(store, self.feeds, self.clock)
+        self.resources = Registry(store, self.clock, RandomIds(), known=known)
         self.supervisor = Supervisor(self.clock)
         self.health = OrchestratorHealth(self.feeds, self.supervisor)
 

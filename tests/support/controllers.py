@@ -14,15 +14,15 @@ from decube.kit.ids import RandomIds
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_entries import Entries, Entry
 from decube.parts.orchestrator.controllers.all import controllers, planners
-from decube.parts.orchestrator.controllers.world import PODS, World
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import Object, ResourceKind, kind_of
+from decube.parts.orchestrator.controllers.world import Snapshot
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, kind_of
 from decube.parts.orchestrator.registry.feeds import INDEXES
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.rows import encode
 from decube.parts.orchestrator.registry.selection import View, view_of
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import KeyValue, Revision
 
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
     from datetime import datetime
 
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 NAMESPACES = kind_of("v1", "Namespace")
@@ -38,7 +39,7 @@ NAMESPACES = kind_of("v1", "Namespace")
 class Cluster:
     """The objects of a running control plane. Everything is in the namespace `default`."""
 
-    def __init__(self, resources: Resources, feeds: Feeds) -> None:
+    def __init__(self, resources: Registry, feeds: WatchCaches) -> None:
         self.resources = resources
         self.feeds = feeds
         self.supervisor = Supervisor(SystemClock())
@@ -84,7 +85,7 @@ class Cluster:
 
     def all(self, kind: ResourceKind) -> list[Object]:
         """Return all objects of a kind, as controllers see them."""
-        return list(World(lambda one: self.feeds.of(one).cache, SystemClock().now()).all(kind))
+        return list(Snapshot(lambda one: self.feeds.of(one).cache, SystemClock().now()).all(kind))
 
     async def until(self, holds: Callable[[], object], what: str) -> None:
         """Wait for a state of the objects."""
@@ -99,7 +100,7 @@ class Cluster:
         """Wait until all pods run and no controller wants to change anything."""
 
         def is_settled() -> bool:
-            world = World(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
+            world = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
             return all(self.status(pod) is None for pod in world.all(PODS)) and not any(
                 planner.plan(item, world).steps
                 for planner in planners(self.feeds, "")
@@ -124,10 +125,10 @@ class Cluster:
                     await self._serve(event.after)
 
     async def _serve(self, entry: Entry[View]) -> None:
-        world = World(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
+        world = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
         pod = world.read(PODS, entry)
         name = pod["metadata"]["name"]
-        with suppress(Refused):
+        with suppress(StatusError):
             if pod["metadata"].get("deletionTimestamp"):
                 now = DeleteOptions(grace_period_seconds=0)
                 await self.resources.delete(PODS, "default", name, now)
@@ -151,13 +152,13 @@ async def cluster(
     """Run all controllers and an agent, on an embedded store that a test can wrap."""
     async with embedded() as opened:
         store = wrapped(opened)
-        resources, feeds = Resources(store, SystemClock(), RandomIds()), Feeds(store)
+        resources, feeds = Registry(store, SystemClock(), RandomIds()), WatchCaches(store)
         namespace = {"metadata": {"name": "default"}, "spec": {"finalizers": ["kubernetes"]}}
         await resources.create(NAMESPACES, namespace, WriteOptions())
         found = Cluster(resources, feeds)
 
         async def control() -> None:
-            own = Feeds(store)
+            own = WatchCaches(store)
             async with asyncio.TaskGroup() as group:
                 group.create_task(own.run(), name="feeds-of-controllers")
                 started = controllers(resources, own, SystemClock(), planners(own, ""))
@@ -191,7 +192,7 @@ class _Objects(Entries[View]):
         return iter(self)
 
 
-def world_of(now: datetime, *items: Object, refusal: str = "") -> World:
+def world_of(now: datetime, *items: Object, refusal: str = "") -> Snapshot:
     """Return a world with these objects, for planning functions."""
     found: dict[ResourceKind, _Objects] = {}
     for number, item in enumerate(items, 1):
@@ -202,4 +203,4 @@ def world_of(now: datetime, *items: Object, refusal: str = "") -> World:
         view = view_of(row)
         indexed = tuple((name, value) for name, of in INDEXES.items() for value in of(view))
         found.setdefault(kind, _Objects()).add(Entry(row, view, indexed))
-    return World(lambda kind: found.get(kind, _Objects()), now, refusal)
+    return Snapshot(lambda kind: found.get(kind, _Objects()), now, refusal)

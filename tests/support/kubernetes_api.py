@@ -14,7 +14,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.patches.merge import merge
@@ -22,8 +22,9 @@ from decube.parts.orchestrator.registry.patches.merge import merge
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
 
 NAMESPACE: Final = "compared"
 _TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test
@@ -126,7 +127,7 @@ class RealApiServer(ServerProcess):
 class OurApi:
     """DeCube's objects, with the same methods."""
 
-    def __init__(self, resources: Resources) -> None:
+    def __init__(self, resources: Registry) -> None:
         self._resources = resources
 
     async def create(self, kind: ResourceKind, item: Object) -> Answer:
@@ -136,7 +137,7 @@ class OurApi:
             item.setdefault("metadata", {})["namespace"] = NAMESPACE
         try:
             return Answer(201, await self._resources.create(kind, item, WriteOptions()))
-        except Refused as refused:
+        except StatusError as refused:
             return Answer(refused.code, refused.status())
 
     async def change(self, kind: ResourceKind, name: str, patch: Object) -> Answer:
@@ -147,7 +148,7 @@ class OurApi:
             found = await self._resources.update(
                 kind, place, lambda item: merge(item, patch), options
             )
-        except Refused as refused:
+        except StatusError as refused:
             return Answer(refused.code, refused.status())
         return Answer(200, found)
 

@@ -11,10 +11,10 @@ from tests.support.stores import embedded
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -24,12 +24,12 @@ VERSION = "admissionregistration.k8s.io/v1"
 
 
 @asynccontextmanager
-async def opened() -> AsyncIterator[Resources]:
+async def opened() -> AsyncIterator[Registry]:
     """Return the objects of a new store, with the namespace `default`."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
-        feeds, clock = Feeds(store), SystemClock()
+        feeds, clock = WatchCaches(store), SystemClock()
         running = tasks.create_task(feeds.run())
-        resources = Resources(store, clock, RandomIds(), known=Known(store, feeds, clock))
+        resources = Registry(store, clock, RandomIds(), known=Listers(store, feeds, clock))
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         yield resources

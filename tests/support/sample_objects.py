@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 from decube.parts.orchestrator.model.kinds import built_in_kinds
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
 _TIME = "2026-01-01T00:00:00Z"
 _STORAGE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}

@@ -26,7 +26,7 @@ def tracked(*patterns: str) -> list[Path]:
 
 
 def is_generated(path: Path) -> bool:
-    return "pb" in path.parts or path.name.endswith(("_pb2.py", "_pb2.pyi", "_pb2_grpc.py"))
+    return "pb" in path.parts or path.as_posix().endswith("orchestrator/model/api.pyi")
 
 
 def said(path: Path) -> str:

@@ -14,12 +14,12 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 FILES = sorted((Path(__file__).parent / "core").glob("*.yaml"))
 
@@ -42,7 +42,7 @@ async def test_objects_are_stored_and_refused_like_in_kubernetes(
     real: RealApiServer, cases: list[Object]
 ) -> None:
     async with embedded() as store:
-        resources = Resources(store, ManualClock(), SequentialIds())
+        resources = Registry(store, ManualClock(), SequentialIds())
         namespace = {"metadata": {"name": NAMESPACE}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         ours = OurApi(resources)

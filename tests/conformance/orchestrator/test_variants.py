@@ -19,14 +19,14 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tests.support.kubernetes_api import Answer
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 ORIGINALS = list(yaml.safe_load_all((Path(__file__).parent / "originals.yaml").read_text()))
 OTHER_VALUES: dict[type, tuple[object, ...]] = {
@@ -96,7 +96,7 @@ async def test_variants_get_the_answers_of_kubernetes(
     content = {name: value for name, value in original.items() if name not in about}
     kind, differences = kind_of(about["apiVersion"], about["kind"]), []
     async with embedded() as store:
-        resources = Resources(store, ManualClock(), SequentialIds())
+        resources = Registry(store, ManualClock(), SequentialIds())
         namespace = {"metadata": {"name": NAMESPACE}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         ours = OurApi(resources)

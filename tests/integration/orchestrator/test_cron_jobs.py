@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from tests.support.controllers import cluster
 
-from decube.parts.orchestrator.controllers.cron_jobs import CRON_JOBS
-from decube.parts.orchestrator.controllers.jobs import JOBS
+from decube.parts.orchestrator.model.kinds import CRON_JOBS, JOBS
 
 
 async def test_a_cron_job_runs_again_and_again() -> None:

@@ -8,16 +8,13 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.deployments import DEPLOYMENTS
-from decube.parts.orchestrator.controllers.pods import is_active, is_ready
-from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS
-from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, PODS, REPLICA_SETS, kind_of
+from decube.parts.orchestrator.model.pods import is_active, is_ready
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 @pytest.fixture

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.deployments import DEPLOYMENTS
-from decube.parts.orchestrator.controllers.namespaces import NAMESPACES
-from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS
-from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    DEPLOYMENTS,
+    NAMESPACES,
+    PODS,
+    REPLICA_SETS,
+    kind_of,
+)
 from decube.parts.orchestrator.registry.options import DeleteOptions
 
 if TYPE_CHECKING:

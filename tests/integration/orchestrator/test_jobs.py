@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.jobs import JOBS, finish_of
-from decube.parts.orchestrator.controllers.world import PODS
+from decube.parts.orchestrator.controllers.jobs import finish_of
+from decube.parts.orchestrator.model.kinds import JOBS, PODS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 INDEX = "batch.kubernetes.io/job-completion-index"
 

@@ -8,17 +8,21 @@ import pytest
 from tests.support.controllers import Cluster, cluster
 
 from decube.parts.orchestrator.controllers.daemon_nodes import node_of
-from decube.parts.orchestrator.controllers.daemon_sets import DAEMON_SETS
-from decube.parts.orchestrator.controllers.disruption_budgets import BUDGETS
-from decube.parts.orchestrator.controllers.stateful_pods import CLAIMS
-from decube.parts.orchestrator.controllers.stateful_sets import STATEFUL_SETS
-from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of
+from decube.parts.orchestrator.model.kinds import (
+    DAEMON_SETS,
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    POD_DISRUPTION_BUDGETS,
+    PODS,
+    STATEFUL_SETS,
+)
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 @pytest.fixture
@@ -55,7 +59,11 @@ async def test_a_stateful_set_starts_updates_and_ends_its_pods_in_order(running:
         return len(pods) == 3 == item["status"].get("readyReplicas") and {*pods.values()} == {image}
 
     await running.until(lambda: is_updated("db:1"), "all pods run")
-    assert sorted(map(name_of, running.all(CLAIMS))) == ["data-db-0", "data-db-1", "data-db-2"]
+    assert sorted(map(name_of, running.all(PERSISTENT_VOLUME_CLAIMS))) == [
+        "data-db-0",
+        "data-db-1",
+        "data-db-2",
+    ]
     await running.change(STATEFUL_SETS, "db", use_second_image)
     await running.until(lambda: is_updated("db:2"), "all pods are new")
     await running.until_settled()
@@ -63,7 +71,7 @@ async def test_a_stateful_set_starts_updates_and_ends_its_pods_in_order(running:
     assert status["currentRevision"] == status["updateRevision"]
     await running.change(STATEFUL_SETS, "db", lambda item: item["spec"].update(replicas=1))
     await running.until(lambda: [*images(running)] == ["db-0"], "the last pods are gone")
-    assert len(running.all(CLAIMS)) == 3
+    assert len(running.all(PERSISTENT_VOLUME_CLAIMS)) == 3
 
 
 async def test_a_daemon_set_follows_the_nodes(running: Cluster) -> None:
@@ -91,10 +99,10 @@ async def test_a_daemon_set_follows_the_nodes(running: Cluster) -> None:
 async def test_a_budget_counts_the_pods_that_can_be_evicted(running: Cluster) -> None:
     await running.create(STATEFUL_SETS, workload(replicas=3, podManagementPolicy="Parallel"))
     spec = {"maxUnavailable": "50%", "selector": {"matchLabels": {"app": "db"}}}
-    await running.create(BUDGETS, {"metadata": {"name": "db"}, "spec": spec})
+    await running.create(POD_DISRUPTION_BUDGETS, {"metadata": {"name": "db"}, "spec": spec})
 
     def numbers() -> list[int]:
-        status = running.all(BUDGETS)[0]["status"]
+        status = running.all(POD_DISRUPTION_BUDGETS)[0]["status"]
         names = ("expectedPods", "currentHealthy", "desiredHealthy", "disruptionsAllowed")
         return [status[name] for name in names]
 

@@ -11,9 +11,15 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import Exhausted, Unavailable
 from decube.kit.ids import RandomIds
 from decube.model.server_secrets import KUBERNETES_SECRET_KEY
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import built_in_kinds, kind_of
-from decube.parts.orchestrator.registry.admission.priorities import BUILT_IN, CLASSES
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import (
+    API_SERVICES,
+    PRIORITY_CLASSES,
+    SERVICE_CIDRS,
+    built_in_kinds,
+    kind_of,
+)
+from decube.parts.orchestrator.registry.admission.priorities import BUILT_IN
 from decube.parts.orchestrator.registry.number_ranges import DNS_ADDRESS, NETWORK
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.records import namespaces_of_pods
@@ -23,12 +29,11 @@ from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
-_RANGES: Final = kind_of("networking.k8s.io/v1", "ServiceCIDR")
-_API_SERVICES: Final = kind_of("apiregistration.k8s.io/v1", "APIService")
 _RANGE_NAME: Final = "kubernetes"
 NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-lease")
 _DNS: Final = {
@@ -72,19 +77,19 @@ _AUTHENTICATION_READER: Final = {
 _log = structlog.get_logger("decube.kubernetes")
 
 
-async def create_first_objects(resources: Resources, store: Store) -> None:
+async def create_first_objects(resources: Registry, store: Store) -> None:
     """Create the objects that are missing. Pods of the flat API can be in any namespace."""
     secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())
     await store.txn(Txn(compares=(is_at(secret.key, 0),), success=(secret,)))
     for item in BUILT_IN:
-        await _ensure(resources, CLASSES, item)
+        await _ensure(resources, PRIORITY_CLASSES, item)
     for name in dict.fromkeys((*NAMESPACES, *await namespaces_of_pods(store))):
         await _ensure(resources, kind_of("v1", "Namespace"), {"metadata": {"name": name}})
     await _ensure_range(resources)
     await _ensure(resources, kind_of("v1", "Service"), _DNS)
 
 
-async def ensure_objects(resources: Resources, store: Store, clock: Clock) -> None:
+async def ensure_objects(resources: Registry, store: Store, clock: Clock) -> None:
     """Create all missing objects, as soon as the store is available and has space."""
     backoff = Backoff(clock=clock)
     while True:
@@ -97,27 +102,29 @@ async def ensure_objects(resources: Resources, store: Store, clock: Clock) -> No
             return
 
 
-async def _create_expected_objects(resources: Resources) -> None:
+async def _create_expected_objects(resources: Registry) -> None:
     """Create what charts and tools look for. The start does not wait for it."""
     await _ensure(resources, kind_of(_ROLES, "ClusterRole"), _DELEGATOR)
     await _ensure(resources, kind_of(_ROLES, "Role"), _AUTHENTICATION_READER)
     missing = []
     for group, version in dict.fromkeys((kind.group, kind.version) for kind in built_in_kinds()):
         try:
-            await resources.get(_API_SERVICES, "", f"{version}.{group}")
-        except Refused as error:
+            await resources.get(API_SERVICES, "", f"{version}.{group}")
+        except StatusError as error:
             if error.reason == "NotFound":
                 missing.append(local_service(group, version, resources.timestamp))
-    await resources.create_many(_API_SERVICES, missing)
+    await resources.create_many(API_SERVICES, missing)
 
 
-async def _ensure_range(resources: Resources) -> None:
+async def _ensure_range(resources: Registry) -> None:
     """Create the object that shows from which addresses Services get theirs."""
     spec, status = {"cidrs": [str(NETWORK)]}, WriteOptions(subresource="status")
-    await _ensure(resources, _RANGES, {"metadata": {"name": _RANGE_NAME}, "spec": spec})
+    await _ensure(resources, SERVICE_CIDRS, {"metadata": {"name": _RANGE_NAME}, "spec": spec})
     now = resources.timestamp
-    with suppress(Refused):  # by a webhook, which also reviews updates that change nothing
-        await resources.update(_RANGES, ("", _RANGE_NAME), lambda item: _ready(item, now), status)
+    with suppress(StatusError):  # by a webhook, which also reviews updates that change nothing
+        await resources.update(
+            SERVICE_CIDRS, ("", _RANGE_NAME), lambda item: _ready(item, now), status
+        )
 
 
 def _ready(item: Object, now: str) -> Object:
@@ -134,15 +141,15 @@ def _ready(item: Object, now: str) -> Object:
     return {**item, "status": {"conditions": [condition]}}
 
 
-async def _ensure(resources: Resources, kind: ResourceKind, item: Object) -> None:
+async def _ensure(resources: Registry, kind: ResourceKind, item: Object) -> None:
     """Create a missing object. A webhook that refuses it must not stop the controllers."""
     metadata = item["metadata"]
-    with suppress(Refused):
+    with suppress(StatusError):
         await resources.get(kind, metadata.get("namespace", ""), metadata["name"])
         return
     try:
         await resources.create(kind, item, WriteOptions())
-    except Refused as error:
+    except StatusError as error:
         if error.reason != "AlreadyExists":
             name = metadata["name"]
             _log.warning("cannot create", kind=kind.title, name=name, reason=error.message)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from prometheus_client import Metric
 
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.reconcile.supervisor import Supervisor
 
 _NAMED_MAX: Final = 5
@@ -24,7 +24,7 @@ _NAMED_MAX: Final = 5
 class OrchestratorHealth(Collector):
     """Unreadable rows and failing controllers. Only the leader knows all of them."""
 
-    def __init__(self, feeds: Feeds, supervisor: Supervisor) -> None:
+    def __init__(self, feeds: WatchCaches, supervisor: Supervisor) -> None:
         self._feeds = feeds
         self._supervisor = supervisor
 

@@ -29,11 +29,11 @@ from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.identity.user_certificates import UserCertificates
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.node_leases import NodeLeases
 from decube.parts.orchestrator.registry.sealed_store import SealedStore
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.reconcile.supervisor import Supervisor
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
     from decube.kit.encryption import Encryption
     from decube.parts.orchestrator.identity.files import Identity
-    from decube.parts.orchestrator.node_registry.configuration import Registry
+    from decube.parts.orchestrator.node_registry.configuration import NodeInventory
     from decube.reconcile.supervisor import ControllerStatus
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.drain import Drain
@@ -68,7 +68,7 @@ class OrchestratorPart(Part):
         *,
         encryption: Encryption,
         server: NodeInfoSource,
-        registry: Registry | None = None,
+        registry: NodeInventory | None = None,
         node_grace_s: float = GRACE_S,
     ) -> None:
         """With a `registry`, the REST port also serves Mube's routes.
@@ -83,14 +83,14 @@ class OrchestratorPart(Part):
         self._is_leading = False
         sealed = SealedStore(store, self._encryption)
         self._leases = NodeLeases(sealed, self._clock, lambda: self._is_leading)
-        self._feeds = Feeds(self._leases)
+        self._feeds = WatchCaches(self._leases)
         self._supervisor = Supervisor(self._clock)
         # Only one set of controllers runs at a time: they share the cache of relations.
         self._controlling = asyncio.Lock()
         self.health = OrchestratorHealth(self._feeds, self._supervisor)
         links = Links(RandomIds())
-        self._known = Known(self._leases, self._feeds, self._clock, Tunnels(links))
-        resources = Resources(self._leases, self._clock, RandomIds(), self._leases, self._known)
+        self._known = Listers(self._leases, self._feeds, self._clock, Tunnels(links))
+        resources = Registry(self._leases, self._clock, RandomIds(), self._leases, self._known)
         self._resources = resources
         self._token_key = TokenKey(identity.secret)
         self._usage = Usage(self._clock)
@@ -169,11 +169,11 @@ class OrchestratorPart(Part):
             known = (self._resources_of(store), self._feeds, self._clock)
             await self._supervisor.run(deleting_controllers(*known))
 
-    def _resources_of(self, store: Store) -> Resources:
+    def _resources_of(self, store: Store) -> Registry:
         sealed = SealedStore(store, self._encryption)
-        return Resources(sealed, self._clock, RandomIds(), self._leases, known=self._known)
+        return Registry(sealed, self._clock, RandomIds(), self._leases, known=self._known)
 
-    async def _lead(self, resources: Resources, store: Store) -> None:
+    async def _lead(self, resources: Registry, store: Store) -> None:
         # First, so that the API is ready only with all of them. "bootstrap" reports a failure.
         with suppress(Exception):
             await create_first_objects(resources, store)

@@ -192,7 +192,7 @@ async def _admit(mode: GuardedMode, scope: Scope) -> None:
 
 def _without_route(scope: Scope) -> Attributes:
     """Return the attributes of a request that was refused before its route was found."""
-    verb = _VERBS.get(str(scope.get("method")), "get")
+    verb = _VERBS.get(str(dict(scope).get("method")), "get")
     return Attributes(Permission(verb, ""), path=scope["path"])
 
 

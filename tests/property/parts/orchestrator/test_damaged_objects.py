@@ -22,7 +22,7 @@ from tests.support.sample_objects import contents, kind_named, sample
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.controllers.all import planners
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
@@ -34,7 +34,8 @@ from decube.store.types import KeyValue, Revision
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
 pytestmark = pytest.mark.effort
 
@@ -257,7 +258,7 @@ async def _admit(plane: ControlPlane) -> AsyncIterator[str]:
             await plane.resources.create(
                 kind_named(item["kind"]), item, WriteOptions(is_dry_run=True)
             )
-        except Refused:
+        except StatusError:
             pass
         except Exception as error:  # noqa: BLE001 - all of them are reported together
             yield f"{error!r} in {traceback.extract_tb(error.__traceback__)[-1].name}"
@@ -276,7 +277,7 @@ async def test_what_the_api_accepts_is_readable() -> None:
             values = list(_damages(kind, item, item["metadata"]["name"], "1"))
             for value in rng.sample(values, min(len(values), 10 * EFFORT)):
                 sent = {**json.loads(value), "metadata": item["metadata"]}
-                with suppress(Refused):
+                with suppress(StatusError):
                     stored = await resources.create(kind, sent, dry_run)
                     reason = unreadable_reason(_row(kind, stored, encode(kind, stored)))
                     hidden.add(reason and f"{kind.kind}: {reason}")

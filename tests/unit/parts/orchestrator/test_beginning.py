@@ -10,14 +10,14 @@ from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.beginning import create_first_objects
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 
 async def test_the_range_of_service_addresses_is_shown() -> None:
     """The ServiceCIDR `kubernetes` was missing, so clients did not know the range."""
     kind = kind_of("networking.k8s.io/v1", "ServiceCIDR")
     async with embedded() as store:
-        resources = Resources(store, ManualClock(), RandomIds())
+        resources = Registry(store, ManualClock(), RandomIds())
         await create_first_objects(resources, store)
         first = await resources.get(kind, "", "kubernetes")
         await create_first_objects(resources, store)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from decube.parts.snapshots.index import IndexPage
+    from decube.archives.index import IndexPage
     from decube.parts.snapshots.types import SnapshotView
     from decube.store.dump_files import DumpPiece
     from decube.store.embedded import EmbeddedStore

@@ -14,7 +14,7 @@ from decube.model.timestamps import rfc3339
 if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _EVENTS: Final = Resource("v1", "events")
 _WAITING_MAX: Final = 1_000

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from decube.containers.types import Use
     from decube.parts.orchestrator.agent.runtime.node import Node
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
 _MEMORY_BYTES_MIN: Final = 100 * 2**20

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes
     from decube.client.kubernetes.sharing import SharedFollower
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _SOURCES: Final = {
     "configMap": Resource("v1", "configmaps"),

@@ -12,7 +12,7 @@ from decube.client.kubernetes.node_leases import RENEWAL_S, ensure_lease, lease_
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.conditions import find
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.provisioning import OFFERS_LOCAL
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.machine import Machine
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.node_problems import NodeProblems, Problem
 
 _NODES: Final = Resource("v1", "nodes")
@@ -132,7 +132,7 @@ class Registration:
         said = [_without_times(condition) for condition in status["conditions"]]
         now_s, seen = self._clock.monotonic_s(), self._seen_conditions()
         is_current = said == self._said and all(
-            not seen or _without_times(find(seen, condition["type"])) == condition
+            not seen or _without_times(find_condition(seen, condition["type"])) == condition
             for condition in said
         )
         if not is_current or now_s - self._said_s >= _STATUS_S:
@@ -152,7 +152,7 @@ class Registration:
         # Scripts take the last condition for `Ready`, as it is with kubelet.
         status["conditions"][:0] = ({**found, **times} for found in self._problems.conditions())
         for condition in status["conditions"]:
-            before = find(seen, condition["type"])
+            before = find_condition(seen, condition["type"])
             if before.get("status") == condition["status"] and before.get("lastTransitionTime"):
                 condition["lastTransitionTime"] = before["lastTransitionTime"]
         return status

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from decube.containers.types import Use
     from decube.parts.orchestrator.agent.runtime.node import Node
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _CHECK_S: Final = 30.0
 

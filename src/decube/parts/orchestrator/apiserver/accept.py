@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Literal, NamedTuple
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 
 Form = Literal["object", "Table", "PartialObjectMetadata"]
 _JSON: Final = frozenset({"application/json", "application/*", "*/*", ""})
@@ -17,7 +17,7 @@ class Wanted(NamedTuple):
 
 
 def wanted_form(accept: str) -> Wanted:
-    """Return the first form of an `Accept` header that the API has. Raises `Refused`."""
+    """Return the first form of an `Accept` header that the API has. Raises `StatusError`."""
     for choice in accept.split(","):
         media, *parameters = (part.strip() for part in choice.split(";"))
         if media.lower() not in _JSON:
@@ -30,7 +30,7 @@ def wanted_form(accept: str) -> Wanted:
             return Wanted("PartialObjectMetadata")
         if not form:
             return Wanted()
-    raise Refused(
+    raise StatusError(
         "NotAcceptable",
         "only the following media types are accepted: application/json",
     )

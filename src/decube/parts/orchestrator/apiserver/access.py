@@ -14,7 +14,7 @@ from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.apiserver.impersonation import HEADERS, impersonated
 from decube.parts.orchestrator.identity.join_tokens import is_join_token
 from decube.parts.orchestrator.identity.node_certificates import node_of
-from decube.parts.orchestrator.model.errors import Refused, denial, forbidden
+from decube.parts.orchestrator.model.errors import StatusError, denial, forbidden
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.serving.open_streams import Permit
 from decube.serving.rest.clients import address_of, certificate_of, is_owner
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.node_access import NodeAccess
     from decube.parts.orchestrator.apiserver.request import Target
     from decube.parts.orchestrator.identity.account_tokens import AccountTokens
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "GET": "get",
@@ -55,11 +55,11 @@ class Access:
         self._accounts = accounts
 
     async def user_of(self, request: Incoming) -> User:
-        """Authenticate a request, and set and return its `user`. Raises `Refused`."""
+        """Authenticate a request, and set and return its `user`. Raises `StatusError`."""
         try:
             user = await self._authenticate(_presented(request))
         except Unauthenticated as error:
-            raise Refused("Unauthorized", error.message) from error
+            raise StatusError("Unauthorized", error.message) from error
         request.user = user
         if request.has_any(HEADERS):
             request.user = impersonated(self._guard, user, request)
@@ -85,7 +85,7 @@ class Access:
                     impersonated(self._guard, request.impersonator, request)
                 if request.target is not None:
                     self.check_request(user, request.target, request.query)
-            except Refused as error:
+            except StatusError as error:
                 raise Denied(error.message) from error
 
         return Permit((presented, session_of(scope), user), authenticate, authorize)
@@ -103,13 +103,13 @@ class Access:
         return found if isinstance(found, User) else await found
 
     def check_request(self, user: User, target: Target, query: Mapping[str, str]) -> None:
-        """Check all permissions that the path and query of a request need. Raises `Refused`."""
+        """Check all permissions that the path and query of a request need. Raises `StatusError`."""
         self.check(user, target, query)
         if target.verb == "get" and target.subresource in _SESSIONS:
             self.check(user, target._replace(verb="create"))
 
     def check(self, user: User, target: Target, query: Mapping[str, str] | None = None) -> None:
-        """Check a request for objects. Raises `Refused`."""
+        """Check a request for objects. Raises `StatusError`."""
         kind = target.kind
         if self._nodes.allows(user, target, query or {}):
             return
@@ -125,7 +125,7 @@ class Access:
             raise forbidden(kind, name, denial(user.name, action)) from error
 
     def check_approval(self, user: User, request: Object) -> None:
-        """Check that a user may approve requests to this signer. Raises `Refused`."""
+        """Check that a user may approve requests to this signer. Raises `StatusError`."""
         signer = request["spec"]["signerName"]
         domain, _, _ = signer.partition("/")
         for name in (signer, f"{domain}/*"):
@@ -138,7 +138,7 @@ class Access:
         raise forbidden(kind, request["metadata"]["name"], text)
 
     def check_may_issue_join_tokens(self, user: User) -> None:
-        """Check that a user is an administrator, since a token is an identity. Raises `Refused`."""
+        """Check that a user is an administrator, since a token is an identity. Raises `StatusError`."""
         try:
             self._guard.check(user, _EVERYTHING)
         except (Denied, Unauthenticated) as error:
@@ -146,21 +146,21 @@ class Access:
                 f'User "{user.name}" cannot issue credentials for nodes: that needs the role '
                 "cluster-admin"
             )
-            raise Refused("Forbidden", text) from error
+            raise StatusError("Forbidden", text) from error
 
     async def check_secret(self, user: User, secret: Object, _: Object | None) -> None:
-        """Keep users who may write Secrets from writing a join token. Raises `Refused`."""
+        """Keep users who may write Secrets from writing a join token. Raises `StatusError`."""
         if is_join_token(secret):
             self.check_may_issue_join_tokens(user)
 
     def check_path(self, user: User, request: Incoming) -> None:
-        """Check a request that is not about objects. Raises `Refused`."""
+        """Check a request that is not about objects. Raises `StatusError`."""
         verb, path = _PATH_VERBS.get(request.method, "get"), request.path
         try:
             self._guard.check(user, Attributes(Permission(verb, ""), path=path))
         except (Denied, Unauthenticated) as error:
             text = f'forbidden: User "{user.name}" cannot {verb} path "{path}"'
-            raise Refused("Forbidden", text) from error
+            raise StatusError("Forbidden", text) from error
 
 
 def _presented(request: Incoming) -> Presented | None:

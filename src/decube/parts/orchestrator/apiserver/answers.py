@@ -10,7 +10,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 
-    from decube.parts.orchestrator.model.errors import Refused
+    from decube.parts.orchestrator.model.errors import StatusError
 
     Headers = list[tuple[bytes, bytes]]
 
@@ -57,7 +57,7 @@ def json_answer(value: Any, status: int = 200) -> Answer:  # noqa: ANN401 - any 
     return Answer(status, msgspec.json.encode(value))
 
 
-def refusal(error: Refused) -> Answer:
+def refusal(error: StatusError) -> Answer:
     """Return the answer to a refused request."""
     answer = json_answer(error.status(), error.code)
     if (wait_s := error.details.get("retryAfterSeconds")) is not None:
@@ -65,7 +65,7 @@ def refusal(error: Refused) -> Answer:
     return answer
 
 
-def error_event(error: Refused) -> bytes:
+def error_event(error: StatusError) -> bytes:
     """Return the last line of a watch that fails."""
     return msgspec.json.encode({"type": "ERROR", "object": error.status()}) + b"\n"
 

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.apiserver.answers import (
 )
 from decube.parts.orchestrator.apiserver.incoming import Incoming
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.connection import break_off, is_gone, respond_at_once
 from decube.serving.rest.interruption import interruptible, until_over
@@ -95,13 +95,13 @@ class KubernetesApi:
     async def _answer(self, request: Incoming, audit: RequestAudit) -> Answer | Pieces | Stream:
         try:
             return await self._routes.answer(request)
-        except Refused as error:
+        except StatusError as error:
             failure = error
         except DecubeError as error:
             failure = _translated(error)
         except Exception:  # noqa: BLE001 - the root of all requests
             _log.exception("a request failed", path=request.path)
-            failure = Refused("InternalError", "the server could not serve the request")
+            failure = StatusError("InternalError", "the server could not serve the request")
         audit.reason = failure.message
         return refusal(failure)
 
@@ -158,7 +158,7 @@ async def _send_all(pieces: AsyncGenerator[bytes], scope: Scope, send: Send) -> 
                 await send({"type": _BODY, "body": piece, "more_body": True})
                 if is_gone(cast("LitestarScope", scope)):
                     return True
-    except (Refused, DecubeError) as error:
+    except (StatusError, DecubeError) as error:
         _log.warning("a list cannot be completed", path=scope["path"], error=error.message)
         return False
     except Exception:  # noqa: BLE001 - the status has been sent
@@ -167,25 +167,27 @@ async def _send_all(pieces: AsyncGenerator[bytes], scope: Scope, send: Send) -> 
     return True
 
 
-def _translated(error: DecubeError) -> Refused:
+def _translated(error: DecubeError) -> StatusError:
     """Return the refusal for an error of the store."""
     if isinstance(error, Invalid):
-        return Refused("BadRequest", error.message)
+        return StatusError("BadRequest", error.message)
     if error.details.get("reason") == QUOTA:
         # Without Retry-After: clients would repeat the request, and waiting does not help.
-        return Refused("InternalError", f"{error.message}: {_FULL_STORE_HINT}")
+        return StatusError("InternalError", f"{error.message}: {_FULL_STORE_HINT}")
     if isinstance(error, Exhausted):
-        return Refused("TooManyRequests", error.message, retryAfterSeconds=1)
+        return StatusError("TooManyRequests", error.message, retryAfterSeconds=1)
     code = answer_of(error).http_status
-    return Refused("InternalError" if code == _INTERNAL else "ServiceUnavailable", error.message)
+    return StatusError(
+        "InternalError" if code == _INTERNAL else "ServiceUnavailable", error.message
+    )
 
 
-def _revoked(reason: DecubeError) -> Refused:
+def _revoked(reason: DecubeError) -> StatusError:
     """Return the refusal that ends a watch."""
     if isinstance(reason, Unauthenticated):
-        return Refused("Unauthorized", reason.message)
+        return StatusError("Unauthorized", reason.message)
     if isinstance(reason, Denied):
-        return Refused("Forbidden", reason.message)
+        return StatusError("Forbidden", reason.message)
     return _translated(reason)
 
 

@@ -11,12 +11,12 @@ from decube.kit.document_limits import TooLarge
 from decube.kit.json_documents import check_limits, decode_json
 from decube.kit.offload import LARGE, offload, weigh
 from decube.kit.text_files import decode
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema import protobuf
 
 if TYPE_CHECKING:
     from decube.kit.yaml_values import RepeatedKey
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
 _JSON: Final = ("application/json", "", "*/*")
@@ -39,14 +39,14 @@ class Body:
         self.weight = 0
 
     def object(self) -> Object:
-        """Return the object in the body. Raises `Refused`."""
+        """Return the object in the body. Raises `StatusError`."""
         if not isinstance(self.value, dict):
             raise bad_request("the body is not an object")
         return self.value
 
 
 async def read_body(content: bytes, content_type: str) -> Body:
-    """Read a body, in a thread if it is large. Raises `Refused`."""
+    """Read a body, in a thread if it is large. Raises `StatusError`."""
     media = content_type.partition(";")[0].strip().lower()
     if not content:
         return Body({}, [])
@@ -61,10 +61,10 @@ async def read_body(content: bytes, content_type: str) -> Body:
     except KeyError as error:
         raise bad_request(f"no kind {error.args[0]} is registered") from error
     except TooLarge as error:
-        raise Refused("RequestEntityTooLarge", f"the body is too large: {error}") from error
+        raise StatusError("RequestEntityTooLarge", f"the body is too large: {error}") from error
     except (ValueError, msgspec.MsgspecError) as error:
         raise bad_request(f"the body of the request cannot be read: {error}") from error
-    raise Refused(
+    raise StatusError(
         "UnsupportedMediaType",
         "the body of the request was in an unknown format - accepted media types include: "
         f"application/json, {_YAML}, {PROTOBUF}",

@@ -11,8 +11,8 @@ from decube.parts.orchestrator.apiserver.answers import Pieces, Stream
 from decube.parts.orchestrator.apiserver.links import pass_on
 from decube.parts.orchestrator.apiserver.proxying import Proxy, proxied_path
 from decube.parts.orchestrator.identity.node_certificates import node_of
-from decube.parts.orchestrator.model.errors import Refused, bad_request
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.simulated import is_simulated
 
@@ -21,13 +21,12 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.apiserver.links import Links
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.policies.following import PolicyAddresses
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 ROOT: Final = "/decube/v1/agents/"
 PARTS: Final = frozenset({"attach", "exec", "log", "portforward", "proxy"})
-_NODES: Final = kind_of("v1", "Node")
 
 _PASSED: Final = (
     "origin",
@@ -48,14 +47,14 @@ _PULL_FAILURES: Final = {
 class Containers:
     """Connects clients with the agents of their pods, and answers the agents."""
 
-    def __init__(self, resources: Resources, addresses: PolicyAddresses, links: Links) -> None:
+    def __init__(self, resources: Registry, addresses: PolicyAddresses, links: Links) -> None:
         self._resources = resources
         self._addresses = addresses
         self._links = links
         self._proxy = Proxy(resources, self._links)
 
     async def answer(self, target: Target, request: Incoming) -> Stream:
-        """Answer a client. Raises `Refused`."""
+        """Answer a client. Raises `StatusError`."""
         if target.subresource != "log":
             client = WriteOptions(user=request.user, subresource=target.subresource)
             sent = _options_of(target, request)
@@ -83,20 +82,20 @@ class Containers:
         return Stream(partial(pass_on, link))
 
     async def _refuse_simulated(self, name: str, target: Target) -> None:
-        """Say why a pod has no containers, if its node is simulated. Raises `Refused`."""
+        """Say why a pod has no containers, if its node is simulated. Raises `StatusError`."""
         try:
-            node = await self._resources.get(_NODES, "", name)
-        except Refused:
+            node = await self._resources.get(NODES, "", name)
+        except StatusError:
             return  # its agent can still be connected
         if is_simulated(node):
             text = (
                 f"{target.subresource} is not available: pod {target.name} is on the simulated "
                 f"node {name}, which runs no containers"
             )
-            raise Refused("ServiceUnavailable", text)
+            raise StatusError("ServiceUnavailable", text)
 
     async def serve_agent(self, user: User, request: Incoming) -> Pieces | Stream:
-        """Answer an agent. Raises `Refused`.
+        """Answer an agent. Raises `StatusError`.
 
         GET  NODE/tasks              what clients want from its pods
         POST NODE/links/ID           the connection for a task
@@ -104,7 +103,7 @@ class Containers:
         """
         node, _, rest = request.path.removeprefix(ROOT).partition("/")
         if (not node or node_of(user) != node) and ADMINISTRATORS not in user.groups:
-            raise Refused("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
+            raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
         if (request.method, rest) == ("GET", "tasks"):
             return Pieces(self._links.tasks(node), is_endless=True)
         if (request.method, rest) == ("GET", "policy-addresses"):
@@ -112,7 +111,7 @@ class Containers:
         kind, _, link_id = rest.partition("/")
         if (request.method, kind) == ("POST", "links"):
             return Stream(partial(self._links.serve, link_id))
-        raise Refused("NotFound", "the server could not find the requested resource")
+        raise StatusError("NotFound", "the server could not find the requested resource")
 
 
 def _options_of(target: Target, request: Incoming) -> Object:
@@ -134,7 +133,7 @@ def _options_of(target: Target, request: Incoming) -> Object:
 
 
 def _container_of(pod: Object, target: Target, request: Incoming) -> str:
-    """Return the container that a client means. Raises `Refused`."""
+    """Return the container that a client means. Raises `StatusError`."""
     if target.subresource == "portforward":
         return ""
     spec = pod["spec"]
@@ -150,7 +149,7 @@ def _container_of(pod: Object, target: Target, request: Incoming) -> str:
 
 
 def _refuse_waiting(pod: Object, container: str) -> None:
-    """Say why a container that never ran has no log. Raises `Refused`."""
+    """Say why a container that never ran has no log. Raises `StatusError`."""
     status = pod.get("status", {})
     kinds = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
     for one in (one for kind in kinds for one in status.get(kind) or ()):

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.apiserver.lists import list_answer
 from decube.parts.orchestrator.apiserver.parameters import check_delete_options
 from decube.parts.orchestrator.apiserver.reading import list_query
 from decube.parts.orchestrator.apiserver.writing import is_dry_run
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.registry.listing import Listing
 from decube.parts.orchestrator.registry.options import delete_options
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
 _RETURNED: Final = frozenset(
@@ -47,7 +47,7 @@ _RETURNED: Final = frozenset(
 class Deletions:
     """Serves requests that delete objects."""
 
-    def __init__(self, store: Store, resources: Resources, clock: Clock) -> None:
+    def __init__(self, store: Store, resources: Registry, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._resources = resources
@@ -55,7 +55,7 @@ class Deletions:
     async def answer(
         self, target: Target, request: Incoming, body: Body, client: WriteOptions
     ) -> Answer | Pieces:
-        """Serve a request. Raises `Refused`."""
+        """Serve a request. Raises `StatusError`."""
         options = _options(request.query, body)
         if target.verb == "deletecollection":
             return await self._delete_all(target, request, options, client)
@@ -96,7 +96,7 @@ class Deletions:
             for key in keys:
                 try:
                     await self._resources.delete(kind, *kind.identity(key), options, client)
-                except Refused as error:
+                except StatusError as error:
                     if error.reason != "NotFound":
                         raise
         before = msgspec.structs.replace(query, revision=listing.revision)
@@ -105,7 +105,7 @@ class Deletions:
 
 
 def _options(query: Query, body: Body) -> DeleteOptions:
-    """Read the options of a deletion in its body and URL. Raises `Refused`."""
+    """Read the options of a deletion in its body and URL. Raises `StatusError`."""
     try:
         options = delete_options(body.object())
     except msgspec.ValidationError as error:

@@ -14,9 +14,9 @@ from decube.parts.orchestrator.registry.options import delete_options
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
 _CREATED: Final = 201
@@ -25,7 +25,7 @@ _CREATED: Final = 201
 class Evictions:
     """Serves requests to evict pods."""
 
-    def __init__(self, store: Store, resources: Resources, clock: Clock) -> None:
+    def __init__(self, store: Store, resources: Registry, clock: Clock) -> None:
         self._store = store
         self._resources = resources
         self._clock = clock

@@ -15,9 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.apiserver.request import Target
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.binding import PODS
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.records import PHASES
@@ -29,11 +28,10 @@ if TYPE_CHECKING:
     from decube.model.pod_writes import PodPatch, PodReference
     from decube.parts.orchestrator.apiserver.access import Access
     from decube.parts.orchestrator.model.errors import Reason
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.service import Registry
 
-_STATEFUL_SETS: Final = kind_of("apps/v1", "StatefulSet")
 _MANAGER: Final = "decube-pods"
 _ERRORS: Final[Mapping[Reason, type[DecubeError]]] = {
     "BadRequest": Invalid,
@@ -48,7 +46,7 @@ _ERRORS: Final[Mapping[Reason, type[DecubeError]]] = {
 class FlatPodWriter:
     """The `PodWriter` of the pods part. Its methods raise `DecubeError`."""
 
-    def __init__(self, access: Access, resources: Resources, feeds: Feeds) -> None:
+    def __init__(self, access: Access, resources: Registry, feeds: WatchCaches) -> None:
         self._access = access
         self._resources = resources
         self._feeds = feeds
@@ -58,7 +56,7 @@ class FlatPodWriter:
         owner, _, ordinal = name.rpartition("-")
         if not (ordinal.isdecimal() and owner.isascii() and namespace.isascii()):
             return
-        if self._feeds.of(_STATEFUL_SETS).cache.get(_STATEFUL_SETS.key(namespace, owner)):
+        if self._feeds.of(STATEFUL_SETS).cache.get(STATEFUL_SETS.key(namespace, owner)):
             text = f"the name {name} is reserved for the StatefulSet {owner}: choose another"
             raise Invalid(text, field="name")
 
@@ -157,5 +155,5 @@ def _translated_errors() -> Iterator[None]:
     """Raise the refusals of the Kubernetes API as the errors of the flat APIs."""
     try:
         yield
-    except Refused as error:
+    except StatusError as error:
         raise _ERRORS.get(error.reason, Unavailable)(error.message) from error

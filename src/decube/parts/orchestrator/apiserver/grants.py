@@ -18,21 +18,18 @@ from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.field_errors import shown
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.aggregated_roles import (
-    AGGREGATION,
-    CLUSTER_ROLES,
-    collected_rules,
-)
+from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, kind_of
+from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION, collected_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.access.always_on import AlwaysOn
     from decube.access.users import User
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.known import Known
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.service import Registry
 
 _OF_DELETION: Final = ("finalizers", "managedFields", "ownerReferences", "resourceVersion")
 _NAMED_MAX: Final = 20
@@ -41,7 +38,7 @@ _NAMED_MAX: Final = 20
 class Grants:
     """Checks the writes of users who are not administrators."""
 
-    def __init__(self, guard: AlwaysOn, resources: Resources, known: Known) -> None:
+    def __init__(self, guard: AlwaysOn, resources: Registry, known: Listers) -> None:
         self._guard = guard
         self._resources = resources
         self._known = known

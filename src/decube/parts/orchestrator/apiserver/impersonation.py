@@ -10,7 +10,7 @@ from decube.access.permissions import Attributes, Permission
 from decube.access.users import ANONYMOUS, UNAUTHENTICATED, User, groups_of_user
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.identity.account_tokens import groups_of_account
-from decube.parts.orchestrator.model.errors import Refused, bad_request, denial
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, denial
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
@@ -22,7 +22,7 @@ _GROUP: Final = "authentication.k8s.io"
 
 
 def impersonated(guard: Guard, user: User, request: Incoming) -> User:
-    """Return the user for whom another one acts. Raises `Refused`."""
+    """Return the user for whom another one acts. Raises `StatusError`."""
     name, uid = request.header(b"impersonate-user"), request.header(b"impersonate-uid")
     if not name:
         raise bad_request("groups and ids can be impersonated only together with a user")
@@ -61,4 +61,4 @@ def _check(guard: Guard, user: User, action: Attributes) -> None:
         wanted = action.permission
         title = f"{wanted.resource.partition('/')[0]}.{wanted.group}".removesuffix(".")
         text = f'{title} "{action.name}" is forbidden: {denial(user.name, action)}'
-        raise Refused("Forbidden", text) from error
+        raise StatusError("Forbidden", text) from error

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.apiserver.request import query_of
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -83,13 +83,13 @@ class Incoming:
         return self.user.name if self.user is not None else ""
 
     async def body(self) -> bytes:
-        """Return the body. Raises `Refused`."""
+        """Return the body. Raises `StatusError`."""
         content = bytearray()
         while True:
             message = await self._receive()
             content += message.get("body", b"")
             if len(content) > _BODY_BYTES_MAX:
                 text = f"the body has more than {_BODY_BYTES_MAX} bytes"
-                raise Refused("RequestEntityTooLarge", text)
+                raise StatusError("RequestEntityTooLarge", text)
             if not message.get("more_body"):
                 return bytes(content)

@@ -14,7 +14,7 @@ import msgspec
 from decube.parts.orchestrator.apiserver.answers import Answer, json_answer
 from decube.parts.orchestrator.identity.join_tokens import TTL_S_MAX, JoinTokens, holder_of
 from decube.parts.orchestrator.identity.node_certificates import node_of
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.registry.formats import subdomain
 
 if TYPE_CHECKING:
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.access import Access
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.identity.node_certificates import NodeCertificates
-    from decube.parts.orchestrator.registry.known import Known
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.service import Registry
 
 _T = TypeVar("_T")
 ROOT: Final = "/decube/v1/"
@@ -49,8 +49,8 @@ class Joining:
         self,
         access: Access,
         certificates: NodeCertificates,
-        resources: Resources,
-        known: Known,
+        resources: Registry,
+        known: Listers,
         clock: Clock,
     ) -> None:
         self._access = access
@@ -59,7 +59,7 @@ class Joining:
         self._tokens = JoinTokens(resources, known, clock, certificates.digest)
 
     async def answer(self, request: Incoming) -> Answer:
-        """Answer a request below `ROOT`. Raises `Refused`."""
+        """Answer a request below `ROOT`. Raises `StatusError`."""
         what = (request.method, request.path.removeprefix(ROOT))
         if what == ("GET", "authority"):
             return Answer(200, self._certificates.authority, b"application/x-pem-file")
@@ -75,7 +75,7 @@ class Joining:
             return json_answer(created, _CREATED)
         if what == ("POST", "node-certificates"):
             return await self._certify(request)
-        raise Refused("NotFound", "the server could not find the requested resource")
+        raise StatusError("NotFound", "the server could not find the requested resource")
 
     async def _certify(self, request: Incoming) -> Answer:
         wanted = _read(await request.body(), _CertificateRequest)
@@ -90,7 +90,7 @@ class Joining:
             user = await self._access.user_of(request)
             if node_of(user) != wanted.node:
                 text = f'"{user.name}" cannot get a certificate of node "{wanted.node}"'
-                raise Refused("Forbidden", text)
+                raise StatusError("Forbidden", text)
             if request.impersonator is not None:
                 # The certificate would outlive the permission to impersonate.
                 self._access.check_may_issue_join_tokens(request.impersonator)

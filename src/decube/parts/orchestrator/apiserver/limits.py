@@ -6,7 +6,7 @@ from collections import Counter
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -37,7 +37,7 @@ class Limit:
 
     @contextmanager
     def running(self, user: str) -> Iterator[None]:
-        """Count a user's request during the block. Raises `Refused` above a limit."""
+        """Count a user's request during the block. Raises `StatusError` above a limit."""
         if self._running.total() >= self._running_max:
             raise self._refusal(f"the server runs {self._running_max} {self._sort}")
         if self._running[user] >= self._of_user_max:
@@ -51,6 +51,6 @@ class Limit:
                 del self._running[user]
 
     @staticmethod
-    def _refusal(state: str) -> Refused:
+    def _refusal(state: str) -> StatusError:
         text = f"too many requests: {state}, which is the limit; try again later"
-        return Refused("TooManyRequests", text, retryAfterSeconds=_RETRY_S)
+        return StatusError("TooManyRequests", text, retryAfterSeconds=_RETRY_S)

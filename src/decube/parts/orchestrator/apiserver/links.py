@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.rest.connection import break_off, call_when_gone, received_bytes
 
 if TYPE_CHECKING:
@@ -52,11 +52,13 @@ class Link:
         self.is_over = asyncio.Event()
 
     async def head(self) -> Head:
-        """Return how the answer begins. Raises `Refused` if the agent has gone."""
+        """Return how the answer begins. Raises `StatusError` if the agent has gone."""
         while b"\n" not in self._rest:
             piece = await self._received.get()
             if not piece:
-                raise Refused("ServiceUnavailable", "the agent of the node has closed the stream")
+                raise StatusError(
+                    "ServiceUnavailable", "the agent of the node has closed the stream"
+                )
             self._rest += piece
         line, _, self._rest = self._rest.partition(b"\n")
         return msgspec.json.decode(line, type=Head)
@@ -104,11 +106,11 @@ class Links:
                 del self._agents[node]
 
     async def open(self, node: str, task: dict[str, Any]) -> Link:
-        """Let an agent begin a task, and return its connection. Raises `Refused`."""
+        """Let an agent begin a task, and return its connection. Raises `StatusError`."""
         queues = self._agents.get(node)
         if not queues or (queue := queues[-1]).full():
             text = f'the agent of node "{node}" is not connected to this server'
-            raise Refused("ServiceUnavailable", text)
+            raise StatusError("ServiceUnavailable", text)
         link_id = self._ids.uid()
         wanted: asyncio.Future[Link] = asyncio.get_running_loop().create_future()
         self._wanted[link_id] = wanted
@@ -118,7 +120,7 @@ class Links:
                 return await wanted
         except TimeoutError as error:
             text = f'the agent of node "{node}" did not answer in time'
-            raise Refused("ServiceUnavailable", text) from error
+            raise StatusError("ServiceUnavailable", text) from error
         except asyncio.CancelledError:
             if wanted.done() and not wanted.cancelled():
                 wanted.result().close()

@@ -17,8 +17,8 @@ from decube.parts.orchestrator.apiserver.bodies import read_body
 from decube.parts.orchestrator.apiserver.tables.answers import partial
 from decube.parts.orchestrator.apiserver.tables.columns import NAME, Column, at
 from decube.parts.orchestrator.identity.node_certificates import NODE_PREFIX
-from decube.parts.orchestrator.model.errors import Refused, not_found
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError, not_found
+from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.registry.selection import read_selection
 from decube.parts.orchestrator.usage.kinds import GROUPS
@@ -32,13 +32,11 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.parts.orchestrator.registry.selection import View
     from decube.parts.orchestrator.usage.reports import ContainerUsage, NodeUsage, Usage
 
-_PODS: Final = kind_of("v1", "Pod")
-_NODES: Final = kind_of("v1", "Node")
 _CREATED: Final = 201
 _NANO: Final = 10**9
 _MI: Final = 2**20
@@ -53,13 +51,13 @@ def is_about_usage(target: Target) -> bool:
 class Metrics:
     """Answers with what nodes and pods use."""
 
-    def __init__(self, usage: Usage, feeds: Feeds, clock: Clock) -> None:
+    def __init__(self, usage: Usage, feeds: WatchCaches, clock: Clock) -> None:
         self._usage = usage
         self._feeds = feeds
         self._clock = clock
 
     async def answer(self, target: Target, request: Incoming) -> Answer:
-        """Answer a request. Raises `Refused` or `DecubeError`."""
+        """Answer a request. Raises `StatusError` or `DecubeError`."""
         if target.verb == "create":
             reports = await _read(await request.body(), request.header(b"content-type"))
             _check_nodes(reports, request.user_name)
@@ -79,8 +77,8 @@ class Metrics:
         return json_answer({**head, "metadata": {}, "items": items})
 
     async def _items(self, target: Target, query: Query) -> list[Object]:
-        """Return what is measured of the wanted nodes or pods. Raises `Refused`."""
-        kind = _PODS if target.kind.is_namespaced else _NODES
+        """Return what is measured of the wanted nodes or pods. Raises `StatusError`."""
+        kind = PODS if target.kind.is_namespaced else NODES
         cache = self._feeds.of(kind).cache
         await cache.wait_until_loaded()
         if target.name:
@@ -104,10 +102,10 @@ class Metrics:
     def _item(self, target: Target, entry: Entry[View]) -> Object | None:
         """Return what is measured of a node or pod, None without a recent report."""
         if target.kind.is_namespaced:
-            place = _PODS.identity(entry.row.key)
+            place = PODS.identity(entry.row.key)
             found = self._usage.of_pod(entry.view.spec.node_name, *place)
         else:
-            place = _NODES.identity(entry.row.key)
+            place = NODES.identity(entry.row.key)
             found = self._usage.of_node(place[1])
         if found is None:
             return None
@@ -129,7 +127,7 @@ class Metrics:
 
 
 async def _read(content: bytes, media_type: str) -> Reports:
-    """Read what nodes report. Raises `Refused` or `Invalid`.
+    """Read what nodes report. Raises `StatusError` or `Invalid`.
 
     Reports are large, and agents send JSON: it is read without the general form between.
     """
@@ -183,7 +181,7 @@ def _table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
 
 
 def _check_nodes(reports: Reports, user: str) -> None:
-    """Refuse what an agent says about other nodes. Raises `Refused`."""
+    """Refuse what an agent says about other nodes. Raises `StatusError`."""
     node = user.removeprefix(NODE_PREFIX)
     if node != user and any(one.name != node for one in reports.nodes):
-        raise Refused("Forbidden", f'node "{node}" can only report about itself')
+        raise StatusError("Forbidden", f'node "{node}" can only report about itself')

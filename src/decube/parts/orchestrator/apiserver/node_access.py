@@ -11,22 +11,24 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.identity.node_certificates import node_of
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTACHMENTS,
+)
 from decube.parts.orchestrator.model.local_volumes import NODE_LABEL
 from decube.parts.orchestrator.model.pod_references import needs_of
 from decube.parts.orchestrator.model.provisioning import belongs_to
-from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.access.users import User
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
 
-_PODS: Final = kind_of("v1", "Pod")
-_NODES: Final = kind_of("v1", "Node")
-_ATTACHMENTS: Final = kind_of("storage.k8s.io/v1", "VolumeAttachment")
 _READS: Final = ("get", "list", "watch")
 _LEASES: Final = "kube-node-lease"
 _READABLE: Final = frozenset(
@@ -78,36 +80,36 @@ _CREATED: Final = frozenset(
 class NodeAccess:
     """The rules, with the pods that the caches of this server have."""
 
-    def __init__(self, feeds: Feeds) -> None:
+    def __init__(self, feeds: WatchCaches) -> None:
         self._feeds = feeds
 
     def allows(self, user: User, target: Target, query: Mapping[str, str]) -> bool:
         """Return whether an agent may do something because of its node."""
         if not (node := node_of(user)):
             return False
-        if target.kind is _PODS and (target.subresource or target.verb != "create"):
+        if target.kind is PODS and (target.subresource or target.verb != "create"):
             return self._is_about_own_pods(node, target, query)
-        if target.kind is _ATTACHMENTS:
+        if target.kind is VOLUME_ATTACHMENTS:
             return target.verb == "get" and self._is_attached_here(node, target)
-        if target.kind is VOLUMES:
+        if target.kind is PERSISTENT_VOLUMES:
             return _is_about_volumes(node, target, query)
         return _is_general(target) or _is_own(node, target) or self._is_needed(node, target, query)
 
     def registration_of(self, user: User) -> int:
         """Return the revision that created the Node of an agent; 0 without one."""
         node = node_of(user)
-        entry = self._feeds.of(_NODES).cache.get(_NODES.key("", node)) if node else None
+        entry = self._feeds.of(NODES).cache.get(NODES.key("", node)) if node else None
         return 0 if entry is None else entry.row.create_revision
 
     def version_of(self, user: User) -> int:
         """Return a value that changes when an agent can lose access: with its Node or its pods."""
         if not (node := node_of(user)):
             return 0
-        pods = self._feeds.of(_PODS).cache.select("node", node)
+        pods = self._feeds.of(PODS).cache.select("node", node)
         return hash((self.registration_of(user), *[pod.row.create_revision for pod in pods]))
 
     def _is_attached_here(self, node: str, target: Target) -> bool:
-        entry = self._feeds.of(_ATTACHMENTS).cache.get(_ATTACHMENTS.key(*target.place))
+        entry = self._feeds.of(VOLUME_ATTACHMENTS).cache.get(VOLUME_ATTACHMENTS.key(*target.place))
         if entry is None or target.subresource:
             return False
         return bool(msgspec.json.decode(entry.row.value)["spec"]["nodeName"] == node)
@@ -120,7 +122,7 @@ class NodeAccess:
             return target.verb in ("list", "watch") and selects_own
         if (target.verb, target.subresource) not in _OWN_PODS:
             return False
-        entry = self._feeds.of(_PODS).cache.get(_PODS.key(*target.place))
+        entry = self._feeds.of(PODS).cache.get(PODS.key(*target.place))
         if entry is None:
             # The response is that it is gone. If it is only new, admission checks its node.
             return target.verb in ("get", "delete", "patch")
@@ -149,12 +151,14 @@ class NodeAccess:
         for title, namespace, name in needs_of(pod):
             if title != "persistentvolumeclaims":
                 continue
-            entry = self._feeds.of(CLAIMS).cache.get(CLAIMS.key(namespace, name))
+            entry = self._feeds.of(PERSISTENT_VOLUME_CLAIMS).cache.get(
+                PERSISTENT_VOLUME_CLAIMS.key(namespace, name)
+            )
             if entry is None:
                 continue
             claim = msgspec.json.decode(entry.row.value)
-            key = VOLUMES.key("", claim["spec"].get("volumeName", ""))
-            found = self._feeds.of(VOLUMES).cache.get(key)
+            key = PERSISTENT_VOLUMES.key("", claim["spec"].get("volumeName", ""))
+            found = self._feeds.of(PERSISTENT_VOLUMES).cache.get(key)
             volume = {"spec": {}} if found is None else msgspec.json.decode(found.row.value)
             if belongs_to(volume, claim):
                 source = volume["spec"].get("csi", {})
@@ -163,7 +167,7 @@ class NodeAccess:
                         yield "secrets", reference.get("namespace", ""), reference["name"]
 
     def _pods(self, node: str) -> Iterator[Any]:
-        for entry in self._feeds.of(_PODS).cache.select("node", node):
+        for entry in self._feeds.of(PODS).cache.select("node", node):
             yield msgspec.json.decode(entry.row.value)
 
 

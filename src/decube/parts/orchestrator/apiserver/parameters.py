@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.request import Query
@@ -27,8 +27,8 @@ def manager_of(user_agent: str) -> str:
 
 
 def check_patch_options(query: Query, *, is_apply: bool) -> None:
-    """Check the parameters of a patch. Raises `Refused`."""
-    causes = Causes()
+    """Check the parameters of a patch. Raises `StatusError`."""
+    causes = FieldErrors()
     manager = query.get("fieldManager", "")
     if is_apply and not manager:
         causes.required("fieldManager", "is required for apply patch")
@@ -44,11 +44,11 @@ def check_patch_options(query: Query, *, is_apply: bool) -> None:
 
 
 def check_list_options(query: Query, *, is_watch: bool) -> None:
-    """Check which revision a list or watch wants. Raises `Refused`."""
+    """Check which revision a list or watch wants. Raises `StatusError`."""
     match, version = query.get(_MATCH, ""), query.get("resourceVersion", "")
     if not match and _INITIAL not in query:
         return
-    causes = Causes()
+    causes = FieldErrors()
     if is_watch:
         if _INITIAL not in query:
             causes.forbidden(
@@ -71,8 +71,8 @@ def check_list_options(query: Query, *, is_watch: bool) -> None:
 
 
 def check_delete_options(options: DeleteOptions) -> None:
-    """Check what is to happen to the objects that a deleted one owns. Raises `Refused`."""
-    policy, causes = options.propagation_policy, Causes()
+    """Check what is to happen to the objects that a deleted one owns. Raises `StatusError`."""
+    policy, causes = options.propagation_policy, FieldErrors()
     if policy and options.orphan_dependents is not None:
         text = "orphanDependents and deletionPropagation cannot be both set"
         causes.invalid("propagationPolicy", policy, text)
@@ -81,8 +81,8 @@ def check_delete_options(options: DeleteOptions) -> None:
     _refuse("DeleteOptions", causes)
 
 
-def _refuse(kind: str, causes: Causes) -> None:
+def _refuse(kind: str, causes: FieldErrors) -> None:
     if causes:
         text = f'{kind}.meta.k8s.io "" is invalid: {causes}'
         found = msgspec.to_builtins(list(causes))
-        raise Refused("Invalid", text, group="meta.k8s.io", kind=kind, causes=found)
+        raise StatusError("Invalid", text, group="meta.k8s.io", kind=kind, causes=found)

@@ -16,19 +16,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.apiserver.answers import Stream
 from decube.parts.orchestrator.apiserver.links import pass_on
-from decube.parts.orchestrator.model.errors import Refused, bad_request
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.kinds import ENDPOINTS, PODS, SERVICES
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.apiserver.links import Links
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
 
-_PODS: Final = kind_of("v1", "Pod")
-_SERVICES: Final = kind_of("v1", "Service")
-_ENDPOINTS: Final = kind_of("v1", "Endpoints")
 _NOT_PASSED: Final = frozenset(
     {
         "authorization",
@@ -56,24 +53,24 @@ class _Place(NamedTuple):
 class Proxy:
     """Answers requests with the answers of pods."""
 
-    def __init__(self, resources: Resources, links: Links) -> None:
+    def __init__(self, resources: Registry, links: Links) -> None:
         self._resources = resources
         self._links = links
 
     async def answer(self, target: Target, request: Incoming) -> Stream:
-        """Pass a request on. Raises `Refused`."""
+        """Pass a request on. Raises `StatusError`."""
         place = _place_of(target.name)
         if target.kind.title == "pods":
-            pod = await self._resources.get(_PODS, target.namespace, place.name)
+            pod = await self._resources.get(PODS, target.namespace, place.name)
             port = _port(place.port or _first_port(pod))
         elif target.kind.title == "services":
             pod, port = await self._endpoint(target.namespace, place)
         else:
             text = f"no agent offers proxy for {target.kind.resource} {target.name}"
-            raise Refused("ServiceUnavailable", text)
+            raise StatusError("ServiceUnavailable", text)
         node = pod["spec"].get("nodeName", "")
         if not node:
-            raise Refused("ServiceUnavailable", f"pod {place.name} does not run")
+            raise StatusError("ServiceUnavailable", f"pod {place.name} does not run")
         body = await request.body()
         headers: dict[str, list[str]] = {}
         for name, value in request.scope["headers"]:
@@ -96,15 +93,15 @@ class Proxy:
         return Stream(partial(pass_on, link))
 
     async def _endpoint(self, namespace: str, place: _Place) -> tuple[Object, int]:
-        """Return a ready pod of a Service, and its port. Raises `Refused`."""
-        service = await self._resources.get(_SERVICES, namespace, place.name)
+        """Return a ready pod of a Service, and its port. Raises `StatusError`."""
+        service = await self._resources.get(SERVICES, namespace, place.name)
         wanted = place.port
         if wanted.isdecimal():
             ports = service["spec"].get("ports", ())
             wanted = next(
                 (one.get("name", "") for one in ports if str(one["port"]) == wanted), wanted
             )
-        endpoints = await self._resources.get(_ENDPOINTS, namespace, place.name)
+        endpoints = await self._resources.get(ENDPOINTS, namespace, place.name)
         found = [
             (one["targetRef"], port["port"])
             for subset in endpoints.get("subsets") or ()
@@ -115,9 +112,9 @@ class Proxy:
         ]
         if not found:
             text = f'no endpoints available for service "{place.name}"'
-            raise Refused("ServiceUnavailable", text)
+            raise StatusError("ServiceUnavailable", text)
         reference, number = choice(found)  # noqa: S311 - guards no secret
-        pod = await self._resources.get(_PODS, namespace, reference["name"])
+        pod = await self._resources.get(PODS, namespace, reference["name"])
         return pod, number
 
 
@@ -127,7 +124,7 @@ def proxied_path(request: Incoming) -> str:
 
 
 def _place_of(name: str) -> _Place:
-    """Read a name with its optional parts. Raises `Refused`."""
+    """Read a name with its optional parts. Raises `StatusError`."""
     match name.split(":"):
         case [only]:
             return _Place("http", only, "")

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.apiserver.limits import Limit
 from decube.parts.orchestrator.apiserver.lists import list_answer
 from decube.parts.orchestrator.apiserver.parameters import check_list_options
 from decube.parts.orchestrator.apiserver.tables.answers import partial, table_json
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.listing import ListQuery
 from decube.parts.orchestrator.registry.node_listing import listing_of
 from decube.parts.orchestrator.registry.rows import answered, decode, read_row
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.limits import Limits
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.registry.feeds import Change
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.known import Listers
     from decube.parts.orchestrator.registry.listing import Listing
     from decube.parts.orchestrator.registry.selection import Selection
     from decube.store.protocol import Store
@@ -46,7 +46,7 @@ class Reads:
     """Serves requests that change nothing."""
 
     def __init__(
-        self, store: Store, feeds: Feeds, known: Known, clock: Clock, limits: Limits
+        self, store: Store, feeds: WatchCaches, known: Listers, clock: Clock, limits: Limits
     ) -> None:
         self._store = store
         self.known = known
@@ -56,7 +56,7 @@ class Reads:
         self._watches = Limit("watches", limits.watches, limits.watches_of_user)
 
     async def get(self, target: Target, query: Query, accept: str) -> Answer:
-        """Answer with one object. Raises `Refused`."""
+        """Answer with one object. Raises `StatusError`."""
         kind, form = target.kind, wanted_form(accept).form
         row = await read_row(self._store_of(target), kind, *target.place)
         # The defaults of a custom kind are applied at each read.
@@ -81,7 +81,7 @@ class Reads:
         return {**table, "metadata": metadata}
 
     async def list(self, target: Target, request: Incoming) -> Answer | Pieces:
-        """Answer with a list of objects. Raises `Refused`."""
+        """Answer with a list of objects. Raises `StatusError`."""
         check_list_options(request.query, is_watch=False)
         request.at_end.enter_context(self._lists.running(request.user_name))
         if wanted := request.query.number("resourceVersion"):
@@ -91,11 +91,11 @@ class Reads:
         return await list_answer(target.kind, listing, request, self._clock.now())
 
     async def _check_reached(self, wanted: int) -> None:
-        """Refuse a revision of another store, so that its client lists again. Raises `Refused`."""
+        """Refuse a revision of another store, so that its client lists again. Raises `StatusError`."""
         found = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
         if wanted > found.revision:
             text = "Too large resource version"
-            raise Refused(
+            raise StatusError(
                 "Timeout",
                 f"Timeout: {text}: {wanted}, current: {found.revision}",
                 causes=[{"reason": "ResourceVersionTooLarge", "message": text}],
@@ -103,7 +103,7 @@ class Reads:
             )
 
     async def watch(self, target: Target, request: Incoming) -> Pieces:
-        """Begin a watch and return its lines. Raises `Refused`.
+        """Begin a watch and return its lines. Raises `StatusError`.
 
         As in Kubernetes, a revision that is too old is an event, not a refusal.
         """
@@ -122,7 +122,7 @@ class Reads:
             present = lines.present(listing, rows) if is_wanted else None
         try:
             subscription = await feed.open(target.namespace, lines.selection, seen)
-        except Refused as error:
+        except StatusError as error:
             return Pieces(_only(error_event(error)), is_endless=True)
         request.at_end.callback(feed.close, target.namespace, lines.selection, subscription)
 
@@ -135,7 +135,7 @@ class Reads:
                 changes = await subscription.next(min(left_s, _BOOKMARK_S))
                 if subscription.is_over:
                     reason = "the changes were not read in time: list again"
-                    yield error_event(Refused("Expired", reason))
+                    yield error_event(StatusError("Expired", reason))
                     return
                 if not changes and query.flag("allowWatchBookmarks"):
                     yield lines.bookmark(feed.revision)
@@ -174,7 +174,7 @@ class _Lines:
         if self._is_converted:
             try:
                 return await self._of_converted(changes.pop(0))
-            except Refused as error:
+            except StatusError as error:
                 self.has_failed = True
                 return error_event(error)
         lines: list[bytes] = []
@@ -196,7 +196,7 @@ class _Lines:
         return b"" if entry is None else self.of_row(what, entry.row)
 
     async def _of_converted(self, change: Change) -> bytes:
-        """Return the line of a change in the version of the kind. Raises `Refused`."""
+        """Return the line of a change in the version of the kind. Raises `StatusError`."""
         what = change.seen_by(self.selection)
         entry = change.before if change.after is None else change.after
         if not what or entry is None:
@@ -248,7 +248,7 @@ def _selection(target: Target, query: Query) -> Selection:
 
 
 def list_query(target: Target, query: Query, limit: int | None = None) -> ListQuery:
-    """Read what a request selects. Raises `Refused`."""
+    """Read what a request selects. Raises `StatusError`."""
     revision = LATEST
     if query.get("resourceVersionMatch") == "Exact":
         revision = query.number("resourceVersion")  # type: ignore[assignment]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 from decube.kit.document_limits import DIGITS_MAX
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
@@ -28,7 +28,7 @@ class Query(dict[str, str]):
         return self.get(name, "").lower() not in _FALSE
 
     def number(self, name: str) -> int:
-        """Return a number, 0 without one. Raises `Refused`."""
+        """Return a number, 0 without one. Raises `StatusError`."""
         text = self.get(name, "") or "0"
         if not text.isdecimal() or not text.isascii() or len(text) > DIGITS_MAX:
             raise bad_request(f'the parameter {name} is not a number: "{text}"')
@@ -60,7 +60,7 @@ def query_of(text: bytes) -> Query:
 def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Target | None:
     """Return what a request is about; None if its path has no known resource.
 
-    Raises `Refused` for a method that the resource does not have.
+    Raises `StatusError` for a method that the resource does not have.
     """
     parts = path.strip("/").split("/")
     if "%" in path:
@@ -105,13 +105,13 @@ def _verb(kind: ResourceKind, method: str, name: str, subresource: str, query: Q
             verb = "deletecollection"
     part = kind.subresources.get(subresource)
     if subresource and part is None:
-        raise Refused("NotFound", "the server could not find the requested resource")
+        raise StatusError("NotFound", "the server could not find the requested resource")
     is_misplaced = verb == "create" and name and not subresource
     if is_misplaced or verb not in (kind.verbs if part is None else part.verbs):
         raise _not_allowed()
     return verb
 
 
-def _not_allowed() -> Refused:
+def _not_allowed() -> StatusError:
     text = "the server does not allow this method on the requested resource"
-    return Refused("MethodNotAllowed", text)
+    return StatusError("MethodNotAllowed", text)

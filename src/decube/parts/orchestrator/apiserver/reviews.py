@@ -14,7 +14,7 @@ from decube.kit.offload import offload
 from decube.parts.orchestrator.identity.account_tokens import Identified
 from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.model.errors import bad_request, invalid
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.weights import weight_of
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from decube.access.permissions import Verb
     from decube.parts.orchestrator.apiserver.request import Target
     from decube.parts.orchestrator.identity.account_tokens import AccountTokens
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
 
 _GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
@@ -111,7 +111,7 @@ def _wanted(target: Target, spec: dict[str, Any]) -> Attributes:
         return Attributes(Permission(path.get("verb", ""), ""), path=path.get("path", ""))
     wanted = spec.get("resourceAttributes")
     if wanted is None:
-        causes = Causes()
+        causes = FieldErrors()
         causes.invalid(
             "spec.resourceAttributes",
             None,
@@ -129,7 +129,7 @@ def _wanted(target: Target, spec: dict[str, Any]) -> Attributes:
 
 def _check_local(target: Target, spec: dict[str, Any]) -> None:
     """Check that a question is about the namespace in which its user may ask. Raises `Refused`."""
-    causes, wanted = Causes(), spec.get("resourceAttributes")
+    causes, wanted = FieldErrors(), spec.get("resourceAttributes")
     if wanted is not None and wanted.get("namespace", "") != target.namespace:
         field = "spec.resourceAttributes.namespace"
         causes.invalid(field, wanted.get("namespace", ""), "must match metadata.namespace")
@@ -143,7 +143,7 @@ def _subject(target: Target, item: Object) -> User:
     """Return the user that a question is about."""
     spec = item["spec"]
     if not spec.get("user") and not spec.get("groups"):
-        causes = Causes()
+        causes = FieldErrors()
         causes.invalid("spec.user", "", "at least one of user or group must be specified")
         raise invalid(target.kind, "", causes)
     groups = tuple(spec.get("groups", ()))

@@ -43,7 +43,7 @@ from decube.parts.orchestrator.apiserver.writing import Writes, write_options
 from decube.parts.orchestrator.identity.account_tokens import AccountTokens
 from decube.parts.orchestrator.identity.revocations import Revocations
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.version import SERVED
 from decube.parts.orchestrator.registry.repeated_renewals import RepeatedRenewals
 
@@ -59,11 +59,11 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.policies.following import PolicyAddresses
     from decube.parts.orchestrator.readiness import Readiness
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.known import Listers
     from decube.parts.orchestrator.registry.node_leases import NodeLeases
     from decube.parts.orchestrator.registry.options import WriteOptions
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.usage.reports import Usage
 
 VERSION: Final = {
@@ -94,10 +94,10 @@ class Routes:
     def __init__(  # noqa: PLR0913 - the parts of the orchestrator
         self,
         store: NodeLeases,
-        resources: Resources,
-        feeds: Feeds,
+        resources: Registry,
+        feeds: WatchCaches,
         *,
-        known: Known,
+        known: Listers,
         guard: AlwaysOn,
         clock: Clock,
         token_key: TokenKey,
@@ -131,7 +131,7 @@ class Routes:
         self._metrics = Metrics(usage, feeds, clock)
 
     async def answer(self, request: Incoming) -> Answer | Pieces | Stream:
-        """Return the answer, or what makes a long one. Raises `Refused`."""
+        """Return the answer, or what makes a long one. Raises `StatusError`."""
         if found := self._about_server(request):
             return found
         if request.path.startswith(JOINING):
@@ -211,7 +211,7 @@ class Routes:
         if not (is_review(target) or target.subresource == "token"):
             return await self._writes.answer(target, request.query, content, content_type, options)
         if wanted_form(request.header(b"accept")).form == "Table":
-            raise Refused("NotAcceptable", "the answer to a question cannot be a table")
+            raise StatusError("NotAcceptable", "the answer to a question cannot be a table")
         sent = (await read_body(content, content_type)).object()
         if target.subresource == "token":
             item = await self._token_requests.answer(target, sent, options)
@@ -240,7 +240,7 @@ class Routes:
         encoding = request.header(b"accept-encoding")
         found = found or openapi_answer(path, accept, encoding, self._catalogue)
         if found is None:
-            raise Refused("NotFound", "the server could not find the requested resource")
+            raise StatusError("NotFound", "the server could not find the requested resource")
         return found
 
     def _about_server(self, request: Incoming) -> Answer | None:

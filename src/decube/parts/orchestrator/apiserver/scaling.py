@@ -10,7 +10,7 @@ from decube.parts.orchestrator.apiserver.bodies import APPLY, patch_weight, read
 from decube.parts.orchestrator.apiserver.tables.answers import partial, table_of
 from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, at
 from decube.parts.orchestrator.model.errors import bad_request, invalid
-from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, Causes
+from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.registry.applying import apply
 from decube.parts.orchestrator.registry.patches.merge import merge
 from decube.parts.orchestrator.registry.patches.operations import apply_operations
@@ -19,9 +19,9 @@ from decube.parts.orchestrator.registry.scales import scale_of, scaled
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 _COLUMNS: Final = (
     NAME,
@@ -35,7 +35,7 @@ _OPERATIONS: Final = "application/json-patch+json"
 class Scaling:
     """Reads and changes scales."""
 
-    def __init__(self, resources: Resources, clock: Clock) -> None:
+    def __init__(self, resources: Registry, clock: Clock) -> None:
         self._resources = resources
         self._clock = clock
 
@@ -95,7 +95,7 @@ def _replicas(target: Target, scale: Any) -> int:  # noqa: ANN401 - what a clien
     if type(number) is not int:
         raise bad_request("spec.replicas of a scale is a number")
     if number < 0:
-        causes = Causes()
+        causes = FieldErrors()
         causes.invalid("spec.replicas", number, NOT_NEGATIVE)
         raise invalid(target.kind, target.name, causes)
     return number

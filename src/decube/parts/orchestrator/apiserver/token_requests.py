@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.errors import (
     invalid,
     not_found,
 )
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.weights import weight_of
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.apiserver.request import Target
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
     from decube.parts.orchestrator.registry.options import WriteOptions
 
 REQUESTS: Final = ResourceKind(
@@ -50,7 +50,7 @@ _EXTENDED_S: Final = 365 * 24 * 3600
 class TokenRequests:
     """Issues tokens of service accounts."""
 
-    def __init__(self, key: TokenKey, known: Known, clock: Clock, ids: Ids) -> None:
+    def __init__(self, key: TokenKey, known: Listers, clock: Clock, ids: Ids) -> None:
         self._key = key
         self._known = known
         self._clock = clock
@@ -146,7 +146,7 @@ def _metadata(given: dict[str, Any], account: Object) -> dict[str, Any]:
     own = {name: account["metadata"][name] for name in ("name", "namespace", "uid")}
     for name in ("name", "namespace"):
         if given.get(name, own[name]) != own[name]:
-            causes = Causes()
+            causes = FieldErrors()
             text = f"must match the service account {name} if specified"
             causes.invalid(f"metadata.{name}", given[name], text)
             raise invalid(REQUESTS, own["name"], causes)
@@ -161,7 +161,7 @@ def _metadata(given: dict[str, Any], account: Object) -> dict[str, Any]:
 
 def _check(request: Object) -> None:
     """Check how long the token will last. Raises `Refused`."""
-    causes, duration_s = Causes(), request["spec"]["expirationSeconds"]
+    causes, duration_s = FieldErrors(), request["spec"]["expirationSeconds"]
     field = "spec.expirationSeconds"
     if duration_s < _MIN_S:
         causes.invalid(field, duration_s, "may not specify a duration less than 10 minutes")

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.parts.orchestrator.apiserver.links import Link, Links
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _SWITCHING: Final = 101
 _BYTES: Final = 1 << 16
@@ -73,7 +73,7 @@ class Tunnels:
         }
         try:
             return await self._links.open(pod["spec"].get("nodeName", ""), task)
-        except Refused:
+        except StatusError:
             return None
 
 
@@ -86,7 +86,7 @@ async def _wait_until_connected(link: Link) -> None:
         while len(text) < _BYTES and (piece := await link.read()):
             text += piece
         reason = msgspec.json.decode(text, type=_Status).message
-    except Refused as error:
+    except StatusError as error:
         reason = error.message
     except msgspec.DecodeError:
         reason = "the answer of the node's agent cannot be read"

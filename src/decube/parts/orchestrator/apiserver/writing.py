@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.apiserver.answers import Answer, json_answer, with_warnings
 from decube.parts.orchestrator.apiserver.bodies import APPLY, patch_weight, read_body
 from decube.parts.orchestrator.apiserver.parameters import check_patch_options, manager_of
-from decube.parts.orchestrator.model.errors import Refused, bad_request, invalid
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.applying import apply
 from decube.parts.orchestrator.registry.metadata import place
-from decube.parts.orchestrator.registry.node_leases import LEASES
 from decube.parts.orchestrator.registry.node_leases import NAMESPACE as NODE_LEASES
 from decube.parts.orchestrator.registry.options import Validation, WriteOptions
 from decube.parts.orchestrator.registry.patches.merge import merge
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.orchestrator.apiserver.request import Query, Target
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.repeated_renewals import RepeatedRenewals
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 _OK, _CREATED = 200, 201
 _SUCCESS: Final = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
@@ -55,7 +55,7 @@ _VALIDATIONS: Final[dict[str, Validation]] = {
 class Writes:
     """Serves requests that change objects."""
 
-    def __init__(self, resources: Resources, renewals: RepeatedRenewals) -> None:
+    def __init__(self, resources: Registry, renewals: RepeatedRenewals) -> None:
         self._resources = resources
         self._renewals = renewals
 
@@ -67,7 +67,7 @@ class Writes:
         content_type: str,
         options: WriteOptions,
     ) -> Answer:
-        """Serve a request. Raises `Refused`."""
+        """Serve a request. Raises `StatusError`."""
         if target.kind is LEASES and target.verb == "update" and target.namespace == NODE_LEASES:
             return await self._renew(target, query, content, content_type, options)
         return await self._answer(target, query, content, content_type, options)
@@ -140,14 +140,14 @@ class Writes:
 
         def replace(_: Object) -> Object:
             if kind.custom is not None and not metadata.get("resourceVersion"):
-                causes = Causes()
+                causes = FieldErrors()
                 causes.invalid("metadata.resourceVersion", 0, "must be specified for an update")
                 raise invalid(kind, target.name, causes)
             return {**item, "metadata": dict(metadata)}
 
         try:
             return json_answer(await self._resources.update(kind, target.place, replace, options))
-        except Refused as error:
+        except StatusError as error:
             is_missing = error.reason == "NotFound" and error.details.get("name") == target.name
             # With a uid the client means an object that was deleted. A node is gone with its lease.
             is_new = not (metadata.get("uid") or target.namespace == NODE_LEASES)
@@ -171,7 +171,7 @@ class Writes:
 
 
 def write_options(target: Target, query: Query, user_agent: str) -> WriteOptions:
-    """Read the options of a write from its URL and headers. Raises `Refused`."""
+    """Read the options of a write from its URL and headers. Raises `StatusError`."""
     validation = _VALIDATIONS.get(query.get("fieldValidation", ""))
     if validation is None:
         raise bad_request(
@@ -187,14 +187,14 @@ def write_options(target: Target, query: Query, user_agent: str) -> WriteOptions
 
 
 def is_dry_run(values: list[str]) -> bool:
-    """Read the values of `dryRun`. Raises `Refused`."""
+    """Read the values of `dryRun`. Raises `StatusError`."""
     if any(value != "All" for value in values):
         raise bad_request(f"dryRun can only be All, not {', '.join(values)}")
     return bool(values)
 
 
 def _patch(target: Target, patch: Any, content_type: str) -> Callable[[Object], Object]:  # noqa: ANN401 - any JSON
-    """Return the function that applies a patch. Raises `Refused`."""
+    """Return the function that applies a patch. Raises `StatusError`."""
     media = content_type.partition(";")[0].strip()
     if media == "application/json-patch+json":
         return lambda item: apply_operations(item, patch)
@@ -206,7 +206,7 @@ def _patch(target: Target, patch: Any, content_type: str) -> Callable[[Object], 
         struct = type_of(target.kind.api_version, target.kind.kind)
         return lambda item: patch_object(item, patch, struct)
     strategic = "" if target.kind.custom else "application/strategic-merge-patch+json, "
-    raise Refused(
+    raise StatusError(
         "UnsupportedMediaType",
         "the body of the request was in an unknown format - accepted media types include: "
         f"application/json-patch+json, application/merge-patch+json, {strategic}"

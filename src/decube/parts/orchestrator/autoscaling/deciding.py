@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.autoscaling.demand import Demand, Sample
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
     Samples = Callable[[str, str], Mapping[str, Sample]]
 

@@ -10,13 +10,13 @@ import math
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.conditions import find
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.resource_lists import read_amounts
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _START: Final = timedelta(minutes=5)
 """The time in which a pod can use much processor time only because it starts."""
@@ -136,7 +136,7 @@ class _Groups:
 def _is_starting(pod: Object, sample: Sample, now: datetime) -> bool:
     """Return whether what a pod uses can be the work of its start."""
     status = pod.get("status", {})
-    ready = find(status.get("conditions"), "Ready")
+    ready = find_condition(status.get("conditions"), "Ready")
     if not ready or not status.get("startTime"):
         return True
     started = datetime.fromisoformat(status["startTime"])

@@ -15,10 +15,11 @@ from decube.parts.orchestrator.autoscaling.deciding import Decision, Moment, Wor
 from decube.parts.orchestrator.autoscaling.demand import Sample
 from decube.parts.orchestrator.autoscaling.limits import History
 from decube.parts.orchestrator.controllers.plans import MANAGER
-from decube.parts.orchestrator.controllers.world import PODS, World, place_of, uid_of
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.event_recording import EventRecorder, Note, Reference
+from decube.parts.orchestrator.controllers.world import Snapshot
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import HORIZONTAL_POD_AUTOSCALERS, PODS
+from decube.parts.orchestrator.model.metadata import key_of, uid_of
+from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.records import is_record
 from decube.parts.orchestrator.registry.scales import scale_of, scaled
@@ -27,14 +28,13 @@ from decube.reconcile.controller import Controller
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.selector import Selector
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.usage.reports import Usage
     from decube.reconcile.supervisor import ControllerStatus
 
-AUTOSCALERS: Final = kind_of("autoscaling/v2", "HorizontalPodAutoscaler")
 _PERIOD_S: Final = 15.0
 _WORKERS: Final = 5
 _NAME: Final = "horizontal-pod-autoscaler"
@@ -45,8 +45,8 @@ class Autoscaling:
 
     def __init__(
         self,
-        resources: Resources,
-        feeds: Feeds,
+        resources: Registry,
+        feeds: WatchCaches,
         usage: Usage,
         clock: Clock,
         status: ControllerStatus | None = None,
@@ -55,10 +55,10 @@ class Autoscaling:
         self._feeds = feeds
         self._usage = usage
         self._clock = clock
-        self._histories: dict[Place, History] = {}
-        self._selectors: dict[Place, Selector] = {}
+        self._histories: dict[ObjectKey, History] = {}
+        self._selectors: dict[ObjectKey, Selector] = {}
         self._events = EventRecorder(resources, clock, _NAME)
-        self._controller: Controller[Place] = Controller(
+        self._controller: Controller[ObjectKey] = Controller(
             _NAME, self.reconcile, workers=_WORKERS, clock=clock, status=status
         )
 
@@ -72,12 +72,12 @@ class Autoscaling:
 
     async def _follow(self) -> None:
         """Look at once at autoscalers that are new or gone."""
-        cache = self._feeds.of(AUTOSCALERS).cache
+        cache = self._feeds.of(HORIZONTAL_POD_AUTOSCALERS).cache
         while True:
             await cache.wait_until_loaded()
             seen = cache.revision
             for present in list(cache.entries()):
-                self._controller.add(AUTOSCALERS.identity(present.row.key))
+                self._controller.add(HORIZONTAL_POD_AUTOSCALERS.identity(present.row.key))
             try:
                 async for events in cache.watch(seen):
                     for event in events:
@@ -85,16 +85,16 @@ class Autoscaling:
                             continue  # its status, or a new spec that can wait
                         entry = event.after if event.before is None else event.before
                         if entry is not None:
-                            self._controller.add(AUTOSCALERS.identity(entry.row.key))
+                            self._controller.add(HORIZONTAL_POD_AUTOSCALERS.identity(entry.row.key))
             except Compacted:
                 continue
 
-    async def reconcile(self, place: Place) -> float | None:
+    async def reconcile(self, place: ObjectKey) -> float | None:
         """Do what one autoscaler needs now. Returns after how many seconds to look again."""
-        world = World(lambda kind: self._feeds.of(kind).cache, self._clock.now())
-        if world.is_unreadable(AUTOSCALERS, *place):
+        world = Snapshot(lambda kind: self._feeds.of(kind).cache, self._clock.now())
+        if world.is_unreadable(HORIZONTAL_POD_AUTOSCALERS, *place):
             return _PERIOD_S
-        item = world.get(AUTOSCALERS, *place)
+        item = world.get(HORIZONTAL_POD_AUTOSCALERS, *place)
         if item is None:
             self._histories.pop(place, None)
             self._selectors.pop(place, None)
@@ -106,16 +106,16 @@ class Autoscaling:
             await self._write_status(item, decision)
         return _PERIOD_S
 
-    async def _decide(self, item: Object, world: World) -> Decision:
+    async def _decide(self, item: Object, world: Snapshot) -> Decision:
         """Return what becomes of an autoscaler, after its workload has its new size."""
-        place, moment = place_of(item), Moment(world.now, self._clock.monotonic_s())
+        place, moment = key_of(item), Moment(world.now, self._clock.monotonic_s())
         history = self._histories.setdefault(place, History())
         reference = item["spec"]["scaleTargetRef"]
         decision = Decision(item, world.now)
         try:
             kind = self._kind_of(reference)
             target = await self._resources.get(kind, place[0], reference["name"])
-        except Refused as error:
+        except StatusError as error:
             text = "the HPA controller was unable to get the target's current scale: "
             event = ("FailedGetScale", error.message)
             decision.fail("AbleToScale", "FailedGetScale", f"{text}{error.message}", event)
@@ -136,17 +136,19 @@ class Autoscaling:
         return decision
 
     def _kind_of(self, reference: Object) -> ResourceKind:
-        """Return the kind of a workload. Raises `Refused`."""
+        """Return the kind of a workload. Raises `StatusError`."""
         group = reference.get("apiVersion", "").rpartition("/")[0]
         kind = self._feeds.catalogue.named(group, reference["kind"])
         if kind is None:
             text = f'no matches for kind "{reference["kind"]}" in group "{group}"'
-            raise Refused("NotFound", text)
+            raise StatusError("NotFound", text)
         if "scale" not in kind.subresources:
-            raise Refused("NotFound", "the server could not find the requested resource")
+            raise StatusError("NotFound", "the server could not find the requested resource")
         return kind
 
-    def _problem_of(self, place: Place, selector: Selector, pods: list[Object]) -> tuple[str, str]:
+    def _problem_of(
+        self, place: ObjectKey, selector: Selector, pods: list[Object]
+    ) -> tuple[str, str]:
         """Return the reason and text why the pods cannot be scaled, "" if they can."""
         self._selectors[place] = selector
         if selector.is_everything:
@@ -167,7 +169,7 @@ class Autoscaling:
         """Return what pods or one container of each use, by the names of the pods."""
         found = {}
         for pod in pods:
-            namespace, name = place_of(pod)
+            namespace, name = key_of(pod)
             measured = self._usage.of_pod(pod["spec"].get("nodeName", ""), namespace, name)
             parts = [
                 part
@@ -183,7 +185,7 @@ class Autoscaling:
         self, item: Object, kind: ResourceKind, replicas: int, decision: Decision
     ) -> None:
         """Write the new size of a workload, unless somebody changed it since."""
-        size, place = decision.size or 0, place_of(item)
+        size, place = decision.size or 0, key_of(item)
 
         def change(target: Object) -> Object:
             now = scale_of(target, kind.custom)["spec"]["replicas"]
@@ -192,7 +194,7 @@ class Autoscaling:
         where = (place[0], item["spec"]["scaleTargetRef"]["name"])
         try:
             await self._resources.update(kind, where, change, WriteOptions(manager=MANAGER))
-        except Refused as error:
+        except StatusError as error:
             text = f"New size: {size}; reason: {decision.reason}; error: {error.message}"
             condition = "the HPA controller was unable to update the target scale: "
             event = ("FailedRescale", text)
@@ -212,12 +214,12 @@ class Autoscaling:
 
         options = WriteOptions(manager=MANAGER, subresource="status")
         try:
-            await self._resources.update(AUTOSCALERS, place_of(item), change, options)
-        except Refused as error:
+            await self._resources.update(HORIZONTAL_POD_AUTOSCALERS, key_of(item), change, options)
+        except StatusError as error:
             if error.reason != "NotFound":
                 self._note(item, "FailedUpdateStatus", error.message, is_warning=True)
 
     def _note(self, item: Object, reason: str, text: str, *, is_warning: bool = False) -> None:
-        about = Reference(item["apiVersion"], item["kind"], *place_of(item), uid_of(item))
+        about = Reference(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
         kind = "Warning" if is_warning else "Normal"
-        self._events.record(Note(about, reason, text, type=kind))  # type: ignore[arg-type]
+        self._events.record(Event(about, reason, text, type=kind))  # type: ignore[arg-type]

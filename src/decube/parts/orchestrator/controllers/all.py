@@ -50,13 +50,13 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.controllers.running import Planner
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus, Start
 
 
 def planners(
-    feeds: Feeds, authority: str, token_key: TokenKey | None = None
+    feeds: WatchCaches, authority: str, token_key: TokenKey | None = None
 ) -> tuple[Planner, ...]:
     """Return one of each controller. Without a key, Secrets get no tokens."""
     return (
@@ -93,8 +93,8 @@ def planners(
 
 
 def controllers(
-    resources: Resources,
-    feeds: Feeds,
+    resources: Registry,
+    feeds: WatchCaches,
     clock: Clock,
     planned: Iterable[Planner],
     node_grace_s: float = GRACE_S,
@@ -114,7 +114,7 @@ def controllers(
     }
 
 
-def deleting_controllers(resources: Resources, feeds: Feeds, clock: Clock) -> dict[str, Start]:
+def deleting_controllers(resources: Registry, feeds: WatchCaches, clock: Clock) -> dict[str, Start]:
     """Return the controllers that complete deletions. Several servers can run them at once."""
     planned = (
         ClaimProtection(feeds),
@@ -127,7 +127,7 @@ def deleting_controllers(resources: Resources, feeds: Feeds, clock: Clock) -> di
 
 
 def _with_garbage_collector(
-    resources: Resources, feeds: Feeds, clock: Clock, planned: Iterable[Planner]
+    resources: Registry, feeds: WatchCaches, clock: Clock, planned: Iterable[Planner]
 ) -> dict[str, Start]:
     def collect_garbage(status: ControllerStatus) -> Awaitable[None]:
         return GarbageCollection(resources, feeds.relations, clock, status).run()

@@ -6,11 +6,8 @@ import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.endpoint_mirrors import SKIP_MIRROR
-from decube.parts.orchestrator.controllers.endpoint_pods import SERVICES
-from decube.parts.orchestrator.controllers.endpoint_slices import SLICES
-from decube.parts.orchestrator.controllers.endpoints import ENDPOINTS
 from decube.parts.orchestrator.controllers.plans import Create, Plan, change_of
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES, kind_of
 from decube.parts.orchestrator.model.labels import SERVICE_NAME
 from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS
 
@@ -19,9 +16,9 @@ if TYPE_CHECKING:
 
     from decube.client.places import Place as Server
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 _PLACE: Final = ("default", "kubernetes")
@@ -37,19 +34,21 @@ class ApiService:
     """Creates the Service again if it is deleted. `servers` returns where the API is now."""
 
     kind = kind_of("v1", "Namespace")
-    uses = (SERVICES, ENDPOINTS, SLICES)
+    uses = (SERVICES, ENDPOINTS, ENDPOINT_SLICES)
     specs_only: tuple[ResourceKind, ...] = ()
 
     def __init__(self, servers: Callable[[], Sequence[Server]]) -> None:
         self._servers = servers
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the namespace `default`."""
         place = kind.identity(entry.row.key)
         if place in (("", _PLACE[0]), _PLACE):
             yield "", _PLACE[0]
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the missing objects."""
         if item["metadata"]["name"] != _PLACE[0] or item["metadata"].get("deletionTimestamp"):
             return Plan()
@@ -67,10 +66,10 @@ class ApiService:
         # All endpoints of a port have one number.
         hosts = sorted(one.host for one in servers if one.port == port and _is_reachable(one.host))
         self._keep(plan, world, ENDPOINTS, _endpoints(hosts, port))
-        self._keep(plan, world, SLICES, _slice(hosts, port))
+        self._keep(plan, world, ENDPOINT_SLICES, _slice(hosts, port))
         return plan
 
-    def _keep(self, plan: Plan, world: World, kind: ResourceKind, wanted: Object) -> None:
+    def _keep(self, plan: Plan, world: Snapshot, kind: ResourceKind, wanted: Object) -> None:
         """Add the step that makes an object as it must be."""
         found = world.get(kind, *_PLACE)
         if found is None:

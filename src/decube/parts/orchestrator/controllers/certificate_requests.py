@@ -11,8 +11,8 @@ from decube.parts.orchestrator.identity.user_certificates import SIGNER, UserCer
 from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 class CertificateRequests(OwnChanges):
@@ -23,7 +23,7 @@ class CertificateRequests(OwnChanges):
     def __init__(self, certificates: UserCertificates) -> None:
         self._certificates = certificates
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new status of a request that is approved and not signed yet."""
         status = item.get("status", {})
         conditions = status.get("conditions") or []

@@ -13,7 +13,8 @@ import msgspec
 from decube.model.label_selector import LabelSelector, read_selector
 from decube.model.selector import EVERYTHING
 from decube.parts.orchestrator.controllers.plans import change_of, is_alive
-from decube.parts.orchestrator.controllers.world import PODS, owner_reference, uid_of
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import controller_reference, uid_of
 from decube.parts.orchestrator.registry.records import is_record
 
 if TYPE_CHECKING:
@@ -22,9 +23,9 @@ if TYPE_CHECKING:
     from decube.model.selector import Selector
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 
@@ -45,7 +46,9 @@ class OwnerPlanner:
     kind: ResourceKind
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the object itself, or the owner of another one, or those that can adopt it."""
         namespace, name = kind.identity(entry.row.key)
         if kind is self.kind:
@@ -58,7 +61,9 @@ class OwnerPlanner:
         elif entry.view.labels:
             yield from self._selecting(namespace, entry.view.labels, world)
 
-    def _selecting(self, namespace: str, labels: dict[str, str], world: World) -> Iterable[Place]:
+    def _selecting(
+        self, namespace: str, labels: dict[str, str], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the objects whose selectors match labels."""
         for entry in world.entries_in(self.kind, namespace):
             selector = self.selector_in(entry.row.value)
@@ -74,7 +79,7 @@ class OwnerPlanner:
 def claim(
     owner: Object,
     kind: ResourceKind,
-    world: World,
+    world: Snapshot,
     known: list[Object] | None = None,
     *,
     finalizer: str = "",
@@ -110,7 +115,7 @@ def _adopted_by(owner: Object, selector: Selector, finalizer: str) -> Any:  # no
         if any(one.get("controller") for one in owners) or metadata.get("deletionTimestamp"):
             return item
         if selector.matches(metadata.get("labels", {})):
-            metadata["ownerReferences"] = [*owners, owner_reference(owner)]
+            metadata["ownerReferences"] = [*owners, controller_reference(owner)]
             finalizers = metadata.get("finalizers", [])
             if finalizer and finalizer not in finalizers:
                 metadata["finalizers"] = [*finalizers, finalizer]

@@ -14,18 +14,17 @@ from zoneinfo import ZoneInfo
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.claims import OwnerPlanner
 from decube.parts.orchestrator.controllers.job_ends import COMPLETE, FAILED
-from decube.parts.orchestrator.controllers.jobs import JOBS, finish_of
+from decube.parts.orchestrator.controllers.jobs import finish_of
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of, status_change
-from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import CRON_JOBS, JOBS
+from decube.parts.orchestrator.model.metadata import controller_reference, name_of
 from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
-CRON_JOBS: Final = kind_of("batch/v1", "CronJob")
 SCHEDULED: Final = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 _LIMITS: Final = {COMPLETE: "successfulJobsHistoryLimit", FAILED: "failedJobsHistoryLimit"}
 
@@ -36,7 +35,7 @@ class CronJobs(OwnerPlanner):
     kind = CRON_JOBS
     uses = (JOBS,)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the Job that is due, the old ones to delete, and the new status."""
         jobs = world.owned(JOBS, item)
         status = _status(item, jobs)
@@ -56,8 +55,8 @@ class CronJobs(OwnerPlanner):
         if due is not None:
             steps += _started(item, jobs, due, world)
         following = schedule.next(since, world.now)
-        again_s = None if following is None else (following - world.now).total_seconds()
-        return Plan(steps, again_s)
+        requeue_after_s = None if following is None else (following - world.now).total_seconds()
+        return Plan(steps, requeue_after_s)
 
 
 def _earliest(item: Object, since: datetime, now: datetime) -> datetime:
@@ -111,7 +110,7 @@ def _old(item: Object, jobs: list[Object]) -> list[Step]:
     return steps
 
 
-def _started(item: Object, jobs: list[Object], due: datetime, world: World) -> list[Step]:
+def _started(item: Object, jobs: list[Object], due: datetime, world: Snapshot) -> list[Step]:
     """Return the start of the Job for a time, as far as others may run with it."""
     running = [job for job in jobs if _is_scheduled(job) and not finish_of(job)]
     policy = item["spec"].get("concurrencyPolicy")
@@ -135,7 +134,7 @@ def _job(item: Object, name: str, due: datetime) -> Object:
             "namespace": item["metadata"]["namespace"],
             "labels": metadata.get("labels", {}),
             "annotations": {**metadata.get("annotations", {}), SCHEDULED: text},
-            "ownerReferences": [owner_reference(item)],
+            "ownerReferences": [controller_reference(item)],
         },
         "spec": template["spec"],
     }

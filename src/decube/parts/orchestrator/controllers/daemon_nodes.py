@@ -11,7 +11,7 @@ from decube.parts.orchestrator.scheduler.requirements import meets, tolerates
 from decube.parts.orchestrator.scheduler.stored import Node, PodSpec, Toleration
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PREFIX: Final = "node.kubernetes.io/"
 _ALWAYS_TOLERATED: Final = (

@@ -11,16 +11,13 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.daemon_nodes import Fit, node_of
 from decube.parts.orchestrator.controllers.histories import HASH
-from decube.parts.orchestrator.controllers.pods import (
-    available_in_s,
-    is_ending,
-    is_finished,
-    is_ready,
-)
+from decube.parts.orchestrator.controllers.pods import available_in_s
 from decube.parts.orchestrator.controllers.portions import portion
+from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.pods import is_ready, is_terminal
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _RETRY: Final = timedelta(seconds=10)
 """The time between the starts of pods that fail at once."""
@@ -35,10 +32,10 @@ class Daemons:
         self.spec, self.fits, self.mark, self.now = item["spec"], fits, mark, now
         self.starting: list[str] = []
         self.ending: list[Object] = []
-        self.again_s: float | None = None
+        self.requeue_after_s: float | None = None
         self.by_node: dict[str, list[Object]] = {}
         for pod in sorted(pods, key=_age):
-            if not (is_ending(pod) and is_finished(pod)):
+            if not (is_terminating(pod) and is_terminal(pod)):
                 self.by_node.setdefault(node_of(pod), []).append(pod)
         self.wanted = sum(fit.starts for fit in fits.values())
         rolling = self.spec["updateStrategy"].get("rollingUpdate") or {}
@@ -64,19 +61,21 @@ class Daemons:
             elif fit.stays:
                 self._manage_node(node, pods, fit)
             else:
-                self.ending += [pod for pod in pods if not is_ending(pod)]
+                self.ending += [pod for pod in pods if not is_terminating(pod)]
         for node, pods in self.by_node.items():
             if node not in self.fits:
                 self.ending += [
-                    pod for pod in pods if not pod["spec"].get("nodeName") and not is_ending(pod)
+                    pod
+                    for pod in pods
+                    if not pod["spec"].get("nodeName") and not is_terminating(pod)
                 ]
 
     def _manage_node(self, node: str, pods: list[Object], fit: Fit) -> None:
-        present = [pod for pod in pods if not is_ending(pod)]
+        present = [pod for pod in pods if not is_terminating(pod)]
         for pod in present:
-            if is_finished(pod):
+            if is_terminal(pod):
                 self._end_finished(pod)
-        active = [pod for pod in present if not is_finished(pod)]
+        active = [pod for pod in present if not is_terminal(pod)]
         if not self.surge:
             self.ending += active[1:]
             return
@@ -95,7 +94,7 @@ class Daemons:
         if wait_s <= 0 or pod["status"]["phase"] == "Succeeded":
             self.ending.append(pod)
         else:
-            self.again_s = min(wait_s, self.again_s or wait_s)
+            self.requeue_after_s = min(wait_s, self.requeue_after_s or wait_s)
 
     def update(self) -> None:
         """Plan the next step of an update, when each node has its pods."""
@@ -106,7 +105,7 @@ class Daemons:
         broken: list[Object] = []
         candidates: list[Object] = []
         for node, fit in self.fits.items():
-            present = [pod for pod in self.by_node.get(node, ()) if not is_ending(pod)]
+            present = [pod for pod in self.by_node.get(node, ()) if not is_terminating(pod)]
             if not present:
                 unavailable += fit.starts
             elif self.is_new(present[0]):
@@ -123,7 +122,7 @@ class Daemons:
         broken: list[str] = []
         candidates: list[str] = []
         for node, fit in self.fits.items():
-            present = [pod for pod in self.by_node.get(node, ()) if not is_ending(pod)]
+            present = [pod for pod in self.by_node.get(node, ()) if not is_terminating(pod)]
             new = any(map(self.is_new, present))
             old = [pod for pod in present if not self.is_new(pod)]
             if new and old:

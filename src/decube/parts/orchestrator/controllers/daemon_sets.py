@@ -7,23 +7,28 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.controllers.claims import OwnerPlanner, claim
 from decube.parts.orchestrator.controllers.daemon_nodes import Fit, Places, bind_to, tolerations
 from decube.parts.orchestrator.controllers.daemon_pods import Daemons
-from decube.parts.orchestrator.controllers.histories import HASH, REVISIONS, History, hash_of
+from decube.parts.orchestrator.controllers.histories import HASH, History, hash_of
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of, status_change
-from decube.parts.orchestrator.controllers.pods import is_ready, pod_of
-from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.controllers.pods import pod_of
+from decube.parts.orchestrator.model.kinds import (
+    CONTROLLER_REVISIONS,
+    DAEMON_SETS,
+    NODES,
+    PODS,
+)
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.pods import is_ready
 from decube.parts.orchestrator.registry.strategies.workloads.daemon_sets import GENERATION
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
-DAEMON_SETS: Final = kind_of("apps/v1", "DaemonSet")
 _GENERATION_LABEL: Final = "pod-template-generation"
 _BURST: Final = 250
 
@@ -32,10 +37,12 @@ class DaemonSets(OwnerPlanner):
     """Creates and deletes pods as nodes come, change and go."""
 
     kind = DAEMON_SETS
-    uses = (PODS, NODES, REVISIONS)
+    uses = (PODS, NODES, CONTROLLER_REVISIONS)
     specs_only = (NODES,)
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the owner of an object, and all DaemonSets for a node."""
         if kind is not NODES:
             yield from super().concerns(kind, entry, world)
@@ -43,7 +50,7 @@ class DaemonSets(OwnerPlanner):
         for one in world.entries(DAEMON_SETS):
             yield DAEMON_SETS.identity(one.row.key)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the pods to start and end, and the new status."""
         history = History(item, world)
         pods, steps = claim(item, PODS, world)
@@ -71,8 +78,8 @@ class DaemonSets(OwnerPlanner):
 def _again_s(item: Object, daemons: Daemons, status: dict[str, Any]) -> float | None:
     wait_s = item["spec"].get("minReadySeconds")
     if wait_s and status["numberReady"] != status.get("numberAvailable", 0):
-        return min(float(wait_s), daemons.again_s or wait_s)
-    return daemons.again_s
+        return min(float(wait_s), daemons.requeue_after_s or wait_s)
+    return daemons.requeue_after_s
 
 
 def _pod(item: Object, node: str, mark: str) -> Object:

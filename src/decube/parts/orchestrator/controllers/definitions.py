@@ -11,10 +11,10 @@ from decube.parts.orchestrator.controllers.plans import (
     status_change,
     without_finalizer,
 )
-from decube.parts.orchestrator.controllers.world import name_of, uid_of
 from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.registry.custom.definition_rules import FINALIZER
-from decube.parts.orchestrator.registry.custom.definitions import DEFINITIONS
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Guard
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.relations import Relations, Relative
     from decube.parts.orchestrator.registry.selection import View
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 _AT_ONCE: Final = 1000
 _AGAIN_S: Final = 0.2
@@ -38,14 +38,16 @@ _KINDS: Final = (("kind", "Kind"), ("listKind", "ListKind"))
 class CustomResourceDefinitions:
     """Decides which definitions are served."""
 
-    kind = DEFINITIONS
+    kind = CUSTOM_RESOURCE_DEFINITIONS
     uses: tuple[ResourceKind, ...] = ()
     specs_only: tuple[ResourceKind, ...] = ()
 
     def __init__(self, relations: Relations) -> None:
         self._relations = relations
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return all definitions of the group: a name can be free now."""
         group = name_of(world.read(kind, entry)).partition(".")[2]
         for other in world.entries(kind):
@@ -53,14 +55,14 @@ class CustomResourceDefinitions:
             if name.partition(".")[2] == group:
                 yield "", name
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new status, or the deletion of the objects."""
         if item["metadata"].get("deletionTimestamp"):
             return self._end(item, world)
         status = _with_names(item, world)
         return Plan([status_change(item, status)] if status != item["status"] else [])
 
-    def _end(self, item: Object, world: World) -> Plan:
+    def _end(self, item: Object, world: Snapshot) -> Plan:
         if FINALIZER not in item["metadata"].get("finalizers", ()):
             return Plan()
         content = list(self._content(item))
@@ -83,7 +85,7 @@ class CustomResourceDefinitions:
     def _is_empty(self, item: Object) -> Guard:
         """Return the guard that nothing was created just before the deletion."""
 
-        async def check(resources: Resources) -> bool:
+        async def check(resources: Registry) -> bool:
             await self._relations.wait_until(Revision(await resources.revision()))
             return not any(self._content(item))
 
@@ -94,13 +96,13 @@ class CustomResourceDefinitions:
         return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
 
 
-def _with_names(item: Object, world: World) -> Object:
+def _with_names(item: Object, world: Snapshot) -> Object:
     """Return the status with all names that no other definition of the group has."""
     spec, status = item["spec"], item["status"]
     wanted, accepted = spec["names"], {**status["acceptedNames"]}
     others = [
         other["status"]["acceptedNames"]
-        for other in world.all(DEFINITIONS)
+        for other in world.all(CUSTOM_RESOURCE_DEFINITIONS)
         if other["spec"]["group"] == spec["group"] and name_of(other) != name_of(item)
     ]
     refusal = ("", "")
@@ -122,7 +124,7 @@ def _with_names(item: Object, world: World) -> Object:
     found = status.get("conditions") or []
     if reason:
         found = _set(found, _condition("NamesAccepted", "False", reason, message, world))
-        if not conditions.find(found, "Established"):
+        if not conditions.find_condition(found, "Established"):
             text = "not all names are accepted"
             found = _set(found, _condition("Established", "False", "NotAccepted", text, world))
     else:
@@ -142,7 +144,9 @@ def _set(found: list[dict[str, Any]], new: dict[str, Any]) -> list[dict[str, Any
     return conditions.with_condition(found, new)
 
 
-def _condition(kind: str, status: str, reason: str, message: str, world: World) -> dict[str, Any]:
+def _condition(
+    kind: str, status: str, reason: str, message: str, world: Snapshot
+) -> dict[str, Any]:
     return {
         "type": kind,
         "status": status,

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.replica_sets import FAILURE
 from decube.parts.orchestrator.controllers.revisions import unavailable_max
-from decube.parts.orchestrator.controllers.world import name_of
 from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.metadata import name_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.revisions import Member
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PROGRESSING: Final = "Progressing"
 _NO_DEADLINE: Final = 2**31 - 1
@@ -70,7 +70,7 @@ def counts(situation: Situation) -> dict[str, Any]:
     return status
 
 
-def status_of(situation: Situation, world: World, begun: str, *, rolls: bool) -> dict[str, Any]:
+def status_of(situation: Situation, world: Snapshot, begun: str, *, rolls: bool) -> dict[str, Any]:
     """Return the status. `rolls` is false if the update is paused, or waits for a new size."""
     status = counts(situation)
     found = list(situation.before.get("conditions", []))
@@ -78,14 +78,14 @@ def status_of(situation: Situation, world: World, begun: str, *, rolls: bool) ->
     found = conditions.with_condition(found, _availability(situation, status, world))
     if rolls:
         if not situation.has_deadline:
-            found = conditions.without(found, _PROGRESSING)
+            found = conditions.without_condition(found, _PROGRESSING)
         else:
             found = _progress(situation, status, found, world)
         found = _failures(situation, found)
     return {**status, "conditions": found}
 
 
-def condition(world: World, kind: str, status: str, reason: str, message: str) -> dict[str, Any]:
+def condition(world: Snapshot, kind: str, status: str, reason: str, message: str) -> dict[str, Any]:
     """Return a new condition of a Deployment."""
     return {
         "type": kind,
@@ -98,12 +98,12 @@ def condition(world: World, kind: str, status: str, reason: str, message: str) -
 
 
 def _begin(
-    situation: Situation, found: list[dict[str, Any]], world: World, begun: str
+    situation: Situation, found: list[dict[str, Any]], world: Snapshot, begun: str
 ) -> list[dict[str, Any]]:
     """Return the conditions after the start, pause or continuation of an update."""
     if not situation.has_deadline:
         return found
-    now = conditions.find(found, _PROGRESSING)
+    now = conditions.find_condition(found, _PROGRESSING)
     is_paused, was_paused = (
         bool(situation.spec.get("paused")),
         now.get("reason") == "DeploymentPaused",
@@ -134,7 +134,7 @@ def _name(situation: Situation) -> str:
     return name_of(situation.new.item) if situation.new else ""
 
 
-def _availability(situation: Situation, status: dict[str, Any], world: World) -> dict[str, Any]:
+def _availability(situation: Situation, status: dict[str, Any], world: Snapshot) -> dict[str, Any]:
     needed = situation.spec["replicas"] - unavailable_max(situation.deployment)
     if status.get("availableReplicas", 0) >= needed:
         text = "Deployment has minimum availability."
@@ -144,10 +144,10 @@ def _availability(situation: Situation, status: dict[str, Any], world: World) ->
 
 
 def _progress(
-    situation: Situation, status: dict[str, Any], found: list[dict[str, Any]], world: World
+    situation: Situation, status: dict[str, Any], found: list[dict[str, Any]], world: Snapshot
 ) -> list[dict[str, Any]]:
     """Return the conditions with what the change of the status says about the update."""
-    now = conditions.find(situation.before.get("conditions"), _PROGRESSING)
+    now = conditions.find_condition(situation.before.get("conditions"), _PROGRESSING)
     if now.get("reason") == _COMPLETE and status.get("replicas") == status.get("updatedReplicas"):
         return found
     name = f'ReplicaSet "{_name(situation)}"'
@@ -162,7 +162,7 @@ def _progress(
         new = condition(world, _PROGRESSING, "True", "ReplicaSetUpdated", text)
         if now.get("status") == "True":
             new["lastTransitionTime"] = now["lastTransitionTime"]
-        return [*conditions.without(found, _PROGRESSING), new]
+        return [*conditions.without_condition(found, _PROGRESSING), new]
     waits_s = deadline_s(situation, found, world)
     if waits_s is not None and waits_s < 0:
         text = f"{name} has timed out progressing."
@@ -183,10 +183,10 @@ def _has_progressed(before: dict[str, Any], status: dict[str, Any]) -> bool:
 
 
 def deadline_s(
-    situation: Situation, found: list[dict[str, Any]] | None, world: World
+    situation: Situation, found: list[dict[str, Any]] | None, world: Snapshot
 ) -> float | None:
     """Return the time until an update without progress has failed; None if it cannot fail."""
-    now = conditions.find(found, _PROGRESSING)
+    now = conditions.find_condition(found, _PROGRESSING)
     if not situation.has_deadline or not now or now.get("reason") in (_COMPLETE, _TIMED_OUT):
         return None
     since = datetime.fromisoformat(now["lastUpdateTime"])
@@ -197,8 +197,10 @@ def deadline_s(
 def _failures(situation: Situation, found: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the conditions with the first failure of a ReplicaSet, that of the new one first."""
     for member in reversed(situation.members):
-        failure = conditions.find(member.item.get("status", {}).get("conditions"), FAILURE)
+        failure = conditions.find_condition(
+            member.item.get("status", {}).get("conditions"), FAILURE
+        )
         if failure:
             new = {**failure, "lastUpdateTime": failure["lastTransitionTime"]}
             return conditions.with_condition(found, new)
-    return conditions.without(found, FAILURE)
+    return conditions.without_condition(found, FAILURE)

@@ -10,7 +10,6 @@ from decube.parts.orchestrator.controllers import deployment_statuses as statuse
 from decube.parts.orchestrator.controllers import rollouts
 from decube.parts.orchestrator.controllers.claims import OwnerPlanner, claim
 from decube.parts.orchestrator.controllers.plans import Create, Plan, change_of, removal_of
-from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS
 from decube.parts.orchestrator.controllers.revisions import (
     REVISION,
     Member,
@@ -19,15 +18,14 @@ from decube.parts.orchestrator.controllers.revisions import (
     new_set,
     outdated,
 )
-from decube.parts.orchestrator.controllers.world import name_of, place_of
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, REPLICA_SETS
+from decube.parts.orchestrator.model.metadata import key_of, name_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
-DEPLOYMENTS: Final = kind_of("apps/v1", "Deployment")
 _NAME_TAKEN_S: Final = 1.0
 
 
@@ -37,7 +35,7 @@ class Deployments(OwnerPlanner):
     kind = DEPLOYMENTS
     uses = (REPLICA_SETS,)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the next step of an update, and the new status."""
         owned, steps = claim(item, REPLICA_SETS, world)
         members = [Member(one) for one in owned]
@@ -58,7 +56,7 @@ class Deployments(OwnerPlanner):
                 new, begun = Member(new_set(item)), "created"
                 new.scale(item, 0)
                 annotate(item, new, others)
-                if (taken := world.get(REPLICA_SETS, *place_of(new.item))) is not None:
+                if (taken := world.get(REPLICA_SETS, *key_of(new.item))) is not None:
                     return Plan([*steps, *_collision(item, taken)], _NAME_TAKEN_S)
             _go_on(item, new, others)
         steps += _changes([*others, *([new] if new and begun == "found" else [])])
@@ -69,8 +67,8 @@ class Deployments(OwnerPlanner):
         situation = statuses.Situation(item, new, others)
         status = statuses.status_of(situation, world, begun, rolls=rolls)
         left_s = statuses.deadline_s(situation, status["conditions"], world) if rolls else None
-        again_s = None if left_s is None else max(left_s, 0.0) + 1
-        return Plan([*steps, *_status_steps(item, status, new)], again_s)
+        requeue_after_s = None if left_s is None else max(left_s, 0.0) + 1
+        return Plan([*steps, *_status_steps(item, status, new)], requeue_after_s)
 
 
 def _can_begin(item: Object, others: list[Member]) -> bool:

@@ -9,15 +9,19 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.model.label_selector import read_selector
-from decube.parts.orchestrator.controllers.deployments import DEPLOYMENTS
 from decube.parts.orchestrator.controllers.plans import Plan, change_of
-from decube.parts.orchestrator.controllers.pods import is_ending, is_ready
 from decube.parts.orchestrator.controllers.portions import portion
-from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS
-from decube.parts.orchestrator.controllers.stateful_sets import STATEFUL_SETS
-from decube.parts.orchestrator.controllers.world import PODS, name_of
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    DEPLOYMENTS,
+    POD_DISRUPTION_BUDGETS,
+    PODS,
+    REPLICA_SETS,
+    REPLICATION_CONTROLLERS,
+    STATEFUL_SETS,
+)
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.pods import is_ready
 from decube.parts.orchestrator.registry.records import is_record
 from decube.parts.orchestrator.registry.scales import scale_of
 
@@ -25,14 +29,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Catalogue, Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
-BUDGETS: Final = kind_of("policy/v1", "PodDisruptionBudget")
-_CONTROLLERS: Final = kind_of("v1", "ReplicationController")
-_SCALED: Final = {one.kind: one for one in (REPLICA_SETS, STATEFUL_SETS, _CONTROLLERS)}
+_SCALED: Final = {one.kind: one for one in (REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)}
 _CUSTOM_S: Final = 5.0
 """The interval of looks at custom controllers, whose changes are not followed."""
 _EVICTION: Final = timedelta(minutes=2)
@@ -42,7 +44,7 @@ _EVICTION: Final = timedelta(minutes=2)
 class DisruptionBudgets:
     """Keeps the status of budgets."""
 
-    kind = BUDGETS
+    kind = POD_DISRUPTION_BUDGETS
     uses = (PODS, DEPLOYMENTS, *_SCALED.values())
     specs_only = (DEPLOYMENTS, *_SCALED.values())
 
@@ -50,18 +52,20 @@ class DisruptionBudgets:
         """With a `catalogue`, pods can also belong to custom objects that have a scale."""
         self._catalogue = catalogue
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the budgets of a pod, and all of a namespace for what scales pods."""
         namespace, name = kind.identity(entry.row.key)
-        if kind is BUDGETS:
+        if kind is POD_DISRUPTION_BUDGETS:
             yield namespace, name
             return
-        for one in world.entries_in(BUDGETS, namespace):
-            budget = world.read(BUDGETS, one) if kind is PODS else None
+        for one in world.entries_in(POD_DISRUPTION_BUDGETS, namespace):
+            budget = world.read(POD_DISRUPTION_BUDGETS, one) if kind is PODS else None
             if budget is None or _selects(budget, entry.view.labels):
-                yield BUDGETS.identity(one.row.key)
+                yield POD_DISRUPTION_BUDGETS.identity(one.row.key)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new status."""
         selector = item["spec"].get("selector")
         pods = []
@@ -72,11 +76,12 @@ class DisruptionBudgets:
         custom = self._custom_scales(pods, world)
         scale = _scale(pods, world) + sum(one or 0 for one in custom)
         expected, needed = _numbers(item["spec"], len(pods), 0 if None in custom else scale)
-        evicted, again_s = _evicted(item, pods, world)
+        evicted, requeue_after_s = _evicted(item, pods, world)
         if custom:
-            again_s = min(again_s or _CUSTOM_S, _CUSTOM_S)
+            requeue_after_s = min(requeue_after_s or _CUSTOM_S, _CUSTOM_S)
         healthy = sum(
-            is_ready(pod) and not is_ending(pod) and name_of(pod) not in evicted for pod in pods
+            is_ready(pod) and not is_terminating(pod) and name_of(pod) not in evicted
+            for pod in pods
         )
         allowed = max(0, healthy - needed) if expected else 0
         status = {
@@ -89,7 +94,7 @@ class DisruptionBudgets:
             "conditions": [_condition(item, world, is_allowed=allowed > 0)],
         }
         if status == item.get("status"):
-            return Plan([], again_s)
+            return Plan([], requeue_after_s)
         revision = item["metadata"]["resourceVersion"]
 
         def change(current: Object) -> Object:
@@ -97,9 +102,9 @@ class DisruptionBudgets:
             is_same = current["metadata"]["resourceVersion"] == revision
             return {**current, "status": status} if is_same else current
 
-        return Plan([change_of(item, change, "status")], again_s)
+        return Plan([change_of(item, change, "status")], requeue_after_s)
 
-    def _custom_scales(self, pods: list[Object], world: World) -> list[int | None]:
+    def _custom_scales(self, pods: list[Object], world: Snapshot) -> list[int | None]:
         """Return how many pods each custom controller wants; None while it is not known."""
         owners = {
             (
@@ -138,7 +143,7 @@ def _numbers(spec: dict[str, Any], present: int, scale: int) -> tuple[int, int]:
     return present, least or 0
 
 
-def _scale(pods: list[Object], world: World) -> int:
+def _scale(pods: list[Object], world: Snapshot) -> int:
     """Return how many pods the controllers of these pods want."""
     scales: dict[str, int] = {}
     for pod in pods:
@@ -158,14 +163,16 @@ def _scale(pods: list[Object], world: World) -> int:
     return sum(scales.values())
 
 
-def _evicted(item: Object, pods: list[Object], world: World) -> tuple[dict[str, str], float | None]:
+def _evicted(
+    item: Object, pods: list[Object], world: Snapshot
+) -> tuple[dict[str, str], float | None]:
     """Return the evicted pods that are not being deleted yet, and when to look again."""
     listed = item.get("status", {}).get("disruptedPods", {})
     found: dict[str, str] = {}
     waits = []
     for pod in pods:
         since = listed.get(name_of(pod))
-        if since is None or is_ending(pod):
+        if since is None or is_terminating(pod):
             continue
         left_s = (datetime.fromisoformat(since) + _EVICTION - world.now).total_seconds()
         if left_s >= 0:
@@ -174,9 +181,9 @@ def _evicted(item: Object, pods: list[Object], world: World) -> tuple[dict[str, 
     return found, min(waits, default=None)
 
 
-def _condition(item: Object, world: World, *, is_allowed: bool) -> dict[str, Any]:
+def _condition(item: Object, world: Snapshot, *, is_allowed: bool) -> dict[str, Any]:
     kind, status = "DisruptionAllowed", "True" if is_allowed else "False"
-    before = conditions.find(item.get("status", {}).get("conditions"), kind)
+    before = conditions.find_condition(item.get("status", {}).get("conditions"), kind)
     since = before["lastTransitionTime"] if before.get("status") == status else world.timestamp
     return {
         "type": kind,

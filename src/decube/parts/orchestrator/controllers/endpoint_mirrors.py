@@ -7,27 +7,27 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.endpoint_pods import SERVICES, TRIGGER_TIME
+from decube.parts.orchestrator.controllers.endpoint_pods import TRIGGER_TIME
 from decube.parts.orchestrator.controllers.endpoint_slices import (
     MANAGED_BY,
-    SLICES,
     Offer,
     Owner,
     plan_slices,
 )
-from decube.parts.orchestrator.controllers.endpoints import ENDPOINTS, MANAGED
+from decube.parts.orchestrator.controllers.endpoints import MANAGED
 from decube.parts.orchestrator.controllers.plans import Plan, removal_of
-from decube.parts.orchestrator.controllers.world import name_of, place_of
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES
 from decube.parts.orchestrator.model.labels import SERVICE_NAME
+from decube.parts.orchestrator.model.metadata import key_of, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
@@ -41,21 +41,26 @@ class EndpointMirrors:
     """Keeps the copies of Endpoints."""
 
     kind = ENDPOINTS
-    uses = (SERVICES, SLICES)
+    uses = (SERVICES, ENDPOINT_SLICES)
     specs_only = (SERVICES,)
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the Endpoints of a Service or slice."""
         namespace, name = kind.identity(entry.row.key)
-        yield namespace, entry.view.labels.get(SERVICE_NAME, "") if kind is SLICES else name
+        yield (
+            namespace,
+            entry.view.labels.get(SERVICE_NAME, "") if kind is ENDPOINT_SLICES else name,
+        )
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the changes of the copies, or the end of Endpoints without a Service.
 
         Users may write the Endpoints first. But if there are copies, there was a Service: caches
         never become older than what a plan saw.
         """
-        service, slices = world.get(SERVICES, *place_of(item)), world.owned(SLICES, item)
+        service, slices = world.get(SERVICES, *key_of(item)), world.owned(ENDPOINT_SLICES, item)
         labels = item["metadata"].get("labels", {})
         if service is None:
             had_service = bool(slices) or MANAGED.items() <= labels.items()

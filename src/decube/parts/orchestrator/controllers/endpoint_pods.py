@@ -8,18 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.model.selector import Selector
-from decube.parts.orchestrator.controllers.pods import is_finished
-from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import PODS, SERVICES
+from decube.parts.orchestrator.model.pods import is_terminal
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
 
-SERVICES: Final = kind_of("v1", "Service")
 HEADLESS: Final = "service.kubernetes.io/headless"
 _SERVICES_MAX: Final = 4096
 TRIGGER_TIME: Final = "endpoints.kubernetes.io/last-change-trigger-time"
@@ -41,7 +38,7 @@ def has_endpoints(service: Object) -> bool:
     return service["spec"]["type"] != "ExternalName" and bool(service["spec"].get("selector"))
 
 
-def services_of(namespace: str, labels: Mapping[str, str], world: World) -> Iterator[Place]:
+def services_of(namespace: str, labels: Mapping[str, str], world: Snapshot) -> Iterator[ObjectKey]:
     """Return the Services that select a pod."""
     for entry in world.entries_in(SERVICES, namespace):
         wanted = _selector_in(entry.row.value)
@@ -55,11 +52,11 @@ def _selector_in(value: bytes) -> dict[str, str] | None:
     return _DECODER.decode(value).spec.selector
 
 
-def pods_of(service: Object, world: World) -> list[Object]:
+def pods_of(service: Object, world: Snapshot) -> list[Object]:
     """Return the pods of a Service that have an address and have not finished, by name."""
     selector = Selector.equal_to(service["spec"]["selector"])
     found = world.selected(PODS, service["metadata"]["namespace"], selector)
-    return [pod for pod in found if not is_finished(pod) and addresses_of(pod)]
+    return [pod for pod in found if not is_terminal(pod) and addresses_of(pod)]
 
 
 def addresses_of(pod: Object) -> list[str]:

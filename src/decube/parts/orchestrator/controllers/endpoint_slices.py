@@ -11,16 +11,15 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from decube.parts.orchestrator.controllers.plans import Create, change_of, removal_of
-from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES
+from decube.parts.orchestrator.model.metadata import controller_reference, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
-SLICES: Final = kind_of("discovery.k8s.io/v1", "EndpointSlice")
 MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 Ports = list[dict[str, Any]]
 
@@ -136,9 +135,13 @@ def _written(owner: Owner, content: _Content) -> list[Step]:
             "namespace": owner.item["metadata"]["namespace"],
             "labels": owner.labels,
             "annotations": owner.annotations,
-            "ownerReferences": [owner_reference(owner.item)],
+            "ownerReferences": [controller_reference(owner.item)],
         }
-        return [Create(SLICES, {"metadata": metadata, "addressType": owner.address_type, **fields})]
+        return [
+            Create(
+                ENDPOINT_SLICES, {"metadata": metadata, "addressType": owner.address_type, **fields}
+            )
+        ]
     current = content.current
     is_same = (
         not content.is_changed

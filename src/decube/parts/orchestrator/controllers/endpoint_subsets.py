@@ -15,7 +15,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 ADDRESSES_MAX: Final = 1000
 """The addresses in one Endpoints object. EndpointSlices have all."""

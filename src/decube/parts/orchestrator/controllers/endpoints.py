@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.endpoint_pods import (
-    SERVICES,
     TRIGGER_TIME,
     addresses_of,
     has_endpoints,
@@ -22,7 +21,6 @@ from decube.parts.orchestrator.controllers.endpoint_pods import (
 )
 from decube.parts.orchestrator.controllers.endpoint_slices import (
     MANAGED_BY,
-    SLICES,
     Offer,
     Owner,
     placeholder,
@@ -35,23 +33,27 @@ from decube.parts.orchestrator.controllers.endpoint_subsets import (
     subsets_of,
 )
 from decube.parts.orchestrator.controllers.plans import Create, Plan, change_of
-from decube.parts.orchestrator.controllers.pods import is_ending, is_ready
-from decube.parts.orchestrator.controllers.world import PODS, name_of
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    ENDPOINT_SLICES,
+    ENDPOINTS,
+    NODES,
+    PODS,
+    SERVICES,
+)
 from decube.parts.orchestrator.model.labels import SERVICE_NAME
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.pods import is_ready
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
-ENDPOINTS: Final = kind_of("v1", "Endpoints")
-NODES: Final = kind_of("v1", "Node")
 MANAGED: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 """The label of Endpoints that this controller made."""
 _OVER_CAPACITY: Final = "endpoints.kubernetes.io/over-capacity"
@@ -62,20 +64,22 @@ class ServiceEndpoints:
     """Follows the pods of each Service."""
 
     kind = SERVICES
-    uses = (PODS, NODES, SLICES, ENDPOINTS)
+    uses = (PODS, NODES, ENDPOINT_SLICES, ENDPOINTS)
     specs_only = (NODES,)
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the Services of a pod, or the one that endpoints belong to."""
         namespace, name = kind.identity(entry.row.key)
         if kind is PODS:
             yield from services_of(namespace, entry.view.labels, world)
-        elif kind is SLICES:
+        elif kind is ENDPOINT_SLICES:
             yield namespace, entry.view.labels.get(SERVICE_NAME, "")
         elif kind is not NODES:
             yield namespace, name
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the changes of slices and Endpoints."""
         if not has_endpoints(item):
             return Plan()
@@ -84,7 +88,7 @@ class ServiceEndpoints:
         labels = labels_of(
             item, {SERVICE_NAME: name_of(item), MANAGED_BY: "endpointslice-controller.k8s.io"}
         )
-        owner, slices = Owner(item, labels, time), world.owned(SLICES, item)
+        owner, slices = Owner(item, labels, time), world.owned(ENDPOINT_SLICES, item)
         zones = _Zones(world)
         offers = [Offer(_endpoint(pod, item, zones), ports_of(item, pod)) for pod in pods]
         steps = plan_slices(owner, offers, slices) if offers else placeholder(owner, slices)
@@ -94,7 +98,7 @@ class ServiceEndpoints:
 class _Zones:
     """The zones of nodes, each read once."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: Snapshot) -> None:
         self._world = world
         self._known: dict[str, str] = {}
 
@@ -114,9 +118,9 @@ def _endpoint(pod: Object, service: Object, zones: _Zones) -> Object:
     return {
         "addresses": addresses_of(pod),
         "conditions": {
-            "ready": publishes or (is_serving and not is_ending(pod)),
+            "ready": publishes or (is_serving and not is_terminating(pod)),
             "serving": is_serving,
-            "terminating": is_ending(pod),
+            "terminating": is_terminating(pod),
         },
         **host_name(pod, service),
         "targetRef": reference_to(pod),
@@ -126,7 +130,7 @@ def _endpoint(pod: Object, service: Object, zones: _Zones) -> Object:
 
 
 def _endpoints_steps(
-    service: Object, pods: list[Object], annotations: dict[str, str], world: World
+    service: Object, pods: list[Object], annotations: dict[str, str], world: Snapshot
 ) -> list[Step]:
     """Return the step that writes the Endpoints of a Service, if they differ."""
     publishes = bool(service["spec"].get("publishNotReadyAddresses"))
@@ -134,7 +138,7 @@ def _endpoints_steps(
     addresses = [
         Address(_address(pod, service), ports, publishes or is_ready(pod))
         for pod in pods
-        if publishes or not is_ending(pod)
+        if publishes or not is_terminating(pod)
         if (ports := _older_ports(service, pod)) or (is_headless and "ports" not in service["spec"])
     ]
     if len(addresses) > ADDRESSES_MAX:
@@ -144,7 +148,7 @@ def _endpoints_steps(
     place = {"namespace": service["metadata"]["namespace"], "name": name_of(service)}
     found = world.get(ENDPOINTS, *place.values())
     if found is None:
-        if is_ending(service):
+        if is_terminating(service):
             return []
         metadata = {**place, "labels": labels, "annotations": annotations}
         return [Create(ENDPOINTS, {"metadata": metadata, "subsets": subsets})]

@@ -5,17 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Create, Plan
-from decube.parts.orchestrator.controllers.pods import is_active
-from decube.parts.orchestrator.controllers.world import PODS, name_of, owner_reference
-from decube.parts.orchestrator.registry.admission.storage import CLAIMS
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS
+from decube.parts.orchestrator.model.metadata import controller_reference, name_of
+from decube.parts.orchestrator.model.pods import is_active
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 _FIELD: Final = b'"volumeClaimTemplate"'
@@ -26,10 +26,12 @@ class EphemeralVolumes:
     """Gives pods the claims of their templates."""
 
     kind = PODS
-    uses: tuple[ResourceKind, ...] = (CLAIMS,)
+    uses: tuple[ResourceKind, ...] = (PERSISTENT_VOLUME_CLAIMS,)
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a pod with such a volume, or the pod that owns a claim."""
         if kind is PODS:
             return (kind.identity(entry.row.key),) if _FIELD in entry.row.value else ()
@@ -38,7 +40,7 @@ class EphemeralVolumes:
             return ()
         return ((entry.view.metadata.namespace, owner.name),)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the missing claims."""
         plan, metadata = Plan(), item["metadata"]
         for volume in item["spec"].get("volumes", ()) if is_active(item) else ():
@@ -46,14 +48,14 @@ class EphemeralVolumes:
             if template is None:
                 continue
             name = f"{name_of(item)}-{volume['name']}"
-            found = world.get(CLAIMS, metadata["namespace"], name)
+            found = world.get(PERSISTENT_VOLUME_CLAIMS, metadata["namespace"], name)
             if found is None:
-                plan.steps.append(Create(CLAIMS, _claim(item, name, template)))
+                plan.steps.append(Create(PERSISTENT_VOLUME_CLAIMS, _claim(item, name, template)))
             elif not any(
                 one["uid"] == metadata["uid"]
                 for one in found["metadata"].get("ownerReferences", ())
             ):
-                plan.again_s = _NAME_TAKEN_S
+                plan.requeue_after_s = _NAME_TAKEN_S
         return plan
 
 
@@ -63,6 +65,6 @@ def _claim(pod: Object, name: str, template: Object) -> Object:
         **{field: given[field] for field in ("labels", "annotations") if field in given},
         "namespace": pod["metadata"]["namespace"],
         "name": name,
-        "ownerReferences": [owner_reference(pod)],
+        "ownerReferences": [controller_reference(pod)],
     }
     return {"metadata": metadata, "spec": template["spec"]}

@@ -5,21 +5,22 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.job_counts import FINALIZER
-from decube.parts.orchestrator.controllers.jobs import JOBS, finish_of
+from decube.parts.orchestrator.controllers.jobs import finish_of
 from decube.parts.orchestrator.controllers.plans import Plan, change_of, without_finalizer
-from decube.parts.orchestrator.controllers.world import PODS, uid_of
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import JOBS, PODS
+from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Guard
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 
 class FinishedJobPods:
@@ -29,7 +30,9 @@ class FinishedJobPods:
     uses = (JOBS,)
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a pod of a Job or of none, or the pods of a Job that is gone or over."""
         if kind is PODS:
             owner = entry.view.controller
@@ -41,7 +44,7 @@ class FinishedJobPods:
             for pod in world.owned(PODS, world.read(kind, entry)):
                 yield pod["metadata"]["namespace"], pod["metadata"]["name"]
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the release of a pod that no Job counts."""
         metadata = item["metadata"]
         owners = metadata.get("ownerReferences", ())
@@ -68,10 +71,10 @@ def _released(item: Object) -> Object:
 def _is_over(namespace: str, owner: Object) -> Guard:
     """Return the guard that the Job does not exist or has ended: the cache can be older."""
 
-    async def check(resources: Resources) -> bool:
+    async def check(resources: Registry) -> bool:
         try:
             job = await resources.get(JOBS, namespace, owner["name"])
-        except Refused as error:
+        except StatusError as error:
             if error.reason != "NotFound":
                 raise
             return True

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.registry.relations import Relations, Relative
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 
 _NAME: Final = "garbage-collector"
@@ -31,7 +31,7 @@ class GarbageCollection:
 
     def __init__(
         self,
-        resources: Resources,
+        resources: Registry,
         relations: Relations,
         clock: Clock,
         status: ControllerStatus | None = None,

@@ -13,16 +13,15 @@ import msgspec
 from decube.parts.orchestrator.controllers.claims import claim
 from decube.parts.orchestrator.controllers.plans import Create, Step, change_of, removal_of
 from decube.parts.orchestrator.controllers.revisions import template_hash
-from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import CONTROLLER_REVISIONS
+from decube.parts.orchestrator.model.metadata import controller_reference, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
-REVISIONS: Final = kind_of("apps/v1", "ControllerRevision")
 HASH: Final = "controller-revision-hash"
 _NAME_LENGTH_MAX: Final = 223
 # Clients compare the text of a revision with that of a template in Go, which sorts names.
@@ -36,8 +35,8 @@ class History:
     `collisions` grows if the name of the next revision belongs to another one.
     """
 
-    def __init__(self, owner: Object, world: World) -> None:
-        found, self.steps = claim(owner, REVISIONS, world)
+    def __init__(self, owner: Object, world: Snapshot) -> None:
+        found, self.steps = claim(owner, CONTROLLER_REVISIONS, world)
         found.sort(key=_number)
         template = owner["spec"]["template"]
         data = {"spec": {"template": {**template, "$patch": "replace"}}}
@@ -52,8 +51,13 @@ class History:
                 self.steps.append(change_of(self.current, lambda item: {**item, **change}))
         else:
             self.current = _revision(owner, data, newest + 1, self.collisions)
-            if world.get(REVISIONS, owner["metadata"]["namespace"], name_of(self.current)) is None:
-                self.steps.append(Create(REVISIONS, self.current))
+            if (
+                world.get(
+                    CONTROLLER_REVISIONS, owner["metadata"]["namespace"], name_of(self.current)
+                )
+                is None
+            ):
+                self.steps.append(Create(CONTROLLER_REVISIONS, self.current))
             else:
                 self.collisions += 1
         self.others = [one for one in found if one is not self.current]
@@ -94,7 +98,7 @@ def _revision(owner: Object, data: dict[str, Any], number: int, collisions: int)
             "namespace": owner["metadata"]["namespace"],
             "labels": {**labels, HASH: mark},
             "annotations": owner["metadata"].get("annotations", {}),
-            "ownerReferences": [owner_reference(owner)],
+            "ownerReferences": [controller_reference(owner)],
         },
         "data": _DECODER.decode(_SORTED.encode(data)),
         "revision": number,

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.controllers.job_ends import FAILS, decided
 from decube.parts.orchestrator.controllers.job_failures import Verdict, ended_at, judge
 from decube.parts.orchestrator.controllers.job_indexes import index_of
-from decube.parts.orchestrator.controllers.pods import is_active, is_ending, is_finished, phase_of
-from decube.parts.orchestrator.controllers.world import uid_of
+from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
+from decube.parts.orchestrator.model.pods import is_active, is_terminal, phase_of
 from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 FAILURES: Final = "batch.kubernetes.io/job-index-failure-count"
@@ -37,7 +37,7 @@ class Counts:
         self.end = decided(self.status)
         self.replaces_late = self.spec.get("podReplacementPolicy") == "Failed"
         self.active = [pod for pod in pods if is_active(pod)]
-        self.terminating = [pod for pod in pods if is_ending(pod) and not is_finished(pod)]
+        self.terminating = [pod for pod in pods if is_terminating(pod) and not is_terminal(pod)]
         listed = self.status.get("uncountedTerminatedPods", {})
         self.listed = {name: set(listed.get(name, ())) for name in ("succeeded", "failed")}
         self.tracked = {
@@ -84,7 +84,7 @@ class Counts:
         """Return whether a pod failed. One that is deleted may never report it."""
         phase, fails = phase_of(pod), self.end is not None and self.end.kind == FAILS
         return phase == "Failed" or (
-            is_ending(pod) and phase != "Succeeded" and (fails or not self.replaces_late)
+            is_terminating(pod) and phase != "Succeeded" and (fails or not self.replaces_late)
         )
 
     def judge(self, pod: Object) -> Verdict:
@@ -123,7 +123,7 @@ class Counts:
             fits = self._fits(pod)
             return self.is_indexed and (not fits or _index(pod) in self.done_before)
         if not self.has_failed(pod):
-            return self.end is not None and is_ending(pod)
+            return self.end is not None and is_terminating(pod)
         return not (self._fits(pod) and self.judge(pod).counts)
 
     def numbers(self) -> dict[str, Any]:

@@ -9,8 +9,8 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.parts.orchestrator.controllers.pods import is_finished
 from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ REACHED: Final = End(MET, "CompletionsReached", "Reached expected number of succ
 def decided(status: dict[str, Any]) -> End | None:
     """Return the end that the status already says."""
     for kind in (MET, FAILS):
-        found = conditions.find(status.get("conditions"), kind)
+        found = conditions.find_condition(status.get("conditions"), kind)
         if found.get("status") == "True":
             return End(kind, found["reason"], found.get("message", ""))
     return None
@@ -74,7 +74,7 @@ def _restarts_too_often(counts: Counts) -> bool:
     restarts = sum(
         one.get("restartCount", 0)
         for pod in counts.pods
-        if not is_finished(pod)
+        if not is_terminal(pod)
         for name in ("initContainerStatuses", "containerStatuses")
         for one in pod.get("status", {}).get(name, ())
     )

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model import conditions
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _FIRST_WAIT_S: Final = 10.0
 _WAIT_S_MAX: Final = 600.0
@@ -73,7 +73,7 @@ def ended_at(pod: Object) -> datetime:
     ]
     if ends and all(ends):
         return max(map(datetime.fromisoformat, ends))
-    ready = conditions.find(status.get("conditions"), "Ready")
+    ready = conditions.find_condition(status.get("conditions"), "Ready")
     if ready.get("status") == "False" and ready.get("lastTransitionTime"):
         return datetime.fromisoformat(ready["lastTransitionTime"])
     if metadata.get("deletionTimestamp"):

@@ -11,9 +11,10 @@ from decube.parts.orchestrator.controllers.job_counts import FAILURES, FINALIZER
 from decube.parts.orchestrator.controllers.job_failures import ended_at, wait_after_s, wait_s
 from decube.parts.orchestrator.controllers.job_indexes import INDEX, first_missing, index_of
 from decube.parts.orchestrator.controllers.plans import Create, Remove, Step
-from decube.parts.orchestrator.controllers.pods import by_worth, phase_of, pod_of
-from decube.parts.orchestrator.controllers.world import PODS, name_of, place_of, uid_of
-from decube.parts.orchestrator.model.kinds import Object
+from decube.parts.orchestrator.controllers.pods import by_worth, pod_of
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import Object, key_of, name_of, uid_of
+from decube.parts.orchestrator.model.pods import phase_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -30,7 +31,7 @@ class Changes(msgspec.Struct):
     steps: list[Step] = msgspec.field(default_factory=list)
     created: int = 0
     removed: list[Object] = msgspec.field(default_factory=list)
-    again_s: float | None = None
+    requeue_after_s: float | None = None
 
 
 def plan_pods(counts: Counts, now: datetime) -> Changes:
@@ -47,7 +48,7 @@ def plan_pods(counts: Counts, now: datetime) -> Changes:
     succeeded = (pod for pod in counts.pods if phase_of(pod) == "Succeeded")
     left_s = wait_s(succeeded, filter(counts.has_failed, counts.pods), now)
     if left_s > 0:
-        return Changes(again_s=left_s)
+        return Changes(requeue_after_s=left_s)
     missing = min(missing, _BURST)
     if counts.is_indexed:
         return _created(counts, _pending(counts, missing), {})
@@ -85,7 +86,7 @@ def _surplus(counts: Counts, number: int) -> list[Object]:
 
 def _removal(pod: Object) -> Remove:
     """Return the deletion of a pod that does not count as failed."""
-    return Remove(PODS, *place_of(pod), uid_of(pod), finalizer=FINALIZER)
+    return Remove(PODS, *key_of(pod), uid_of(pod), finalizer=FINALIZER)
 
 
 def _pending(counts: Counts, number: int) -> list[int]:
@@ -105,9 +106,11 @@ def _with_own_waits(counts: Counts, missing: int, now: datetime) -> Changes:
     pending = _pending(counts, min(missing, _BURST))
     ready = [index for index in pending if not waits.get(index)]
     if pending and not ready:
-        return Changes(again_s=min(waits[index] for index in pending))
+        return Changes(requeue_after_s=min(waits[index] for index in pending))
     changes = _created(counts, ready, before)
-    changes.again_s = min((waits[index] for index in pending if waits.get(index)), default=None)
+    changes.requeue_after_s = min(
+        (waits[index] for index in pending if waits.get(index)), default=None
+    )
     return changes
 
 

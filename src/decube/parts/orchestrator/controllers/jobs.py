@@ -26,16 +26,15 @@ from decube.parts.orchestrator.controllers.plans import (
     status_change,
     without_finalizer,
 )
-from decube.parts.orchestrator.controllers.pods import is_ready
-from decube.parts.orchestrator.controllers.world import PODS, place_of, uid_of
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import JOBS, PODS
+from decube.parts.orchestrator.model.metadata import key_of, uid_of
+from decube.parts.orchestrator.model.pods import is_ready
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
-JOBS: Final = kind_of("batch/v1", "Job")
 _OWN: Final = "kubernetes.io/job-controller"
 
 
@@ -45,7 +44,7 @@ class Jobs(OwnerPlanner):
     kind = JOBS
     uses = (PODS,)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the pods to create and delete, and the new status."""
         if item["spec"].get("managedBy", _OWN) != _OWN:
             return Plan()
@@ -70,7 +69,7 @@ class Jobs(OwnerPlanner):
         status = _status(counts, changes, end, world)
         if status != item.get("status"):
             steps.append(status_change(item, status))
-        waits = [changes.again_s, None if end else deadline_s(counts, world.now)]
+        waits = [changes.requeue_after_s, None if end else deadline_s(counts, world.now)]
         return Plan(steps, min((wait for wait in waits if wait is not None), default=None))
 
 
@@ -81,7 +80,7 @@ def finish_of(item: Object) -> dict[str, Any]:
     return next(ends, {})
 
 
-def _expiry(item: Object, finished: dict[str, Any], world: World) -> Plan:
+def _expiry(item: Object, finished: dict[str, Any], world: Snapshot) -> Plan:
     """Return the deletion of a Job some time after its end."""
     ttl_s = item["spec"].get("ttlSecondsAfterFinished")
     if ttl_s is None or item["metadata"].get("deletionTimestamp"):
@@ -90,7 +89,7 @@ def _expiry(item: Object, finished: dict[str, Any], world: World) -> Plan:
     left_s = (ends - world.now).total_seconds()
     if left_s > 0:
         return Plan([], left_s)
-    return Plan([Remove(JOBS, *place_of(item), uid_of(item), "Foreground")])
+    return Plan([Remove(JOBS, *key_of(item), uid_of(item), "Foreground")])
 
 
 def _is_complete(counts: Counts, changes: Changes) -> bool:
@@ -100,7 +99,7 @@ def _is_complete(counts: Counts, changes: Changes) -> bool:
     return counts.succeeded >= (1 if completions is None else int(completions))
 
 
-def _status(counts: Counts, changes: Changes, end: End | None, world: World) -> dict[str, Any]:
+def _status(counts: Counts, changes: Changes, end: End | None, world: Snapshot) -> dict[str, Any]:
     """Return the status after the changes."""
     before, removed = counts.status, {uid_of(pod) for pod in changes.removed}
     kept = [pod for pod in counts.active if uid_of(pod) not in removed]
@@ -117,14 +116,14 @@ def _status(counts: Counts, changes: Changes, end: End | None, world: World) -> 
         status["completedIndexes"] = write_indexes(counts.done)
         if counts.spec.get("backoffLimitPerIndex") is not None:
             status["failedIndexes"] = write_indexes(counts.failed_indexes)
-    complete = conditions.find(status["conditions"], COMPLETE)
+    complete = conditions.find_condition(status["conditions"], COMPLETE)
     status["completionTime"] = complete.get("lastTransitionTime") or before.get("completionTime")
     always = ("ready", "terminating", "uncountedTerminatedPods", "failedIndexes")
     return {name: value for name, value in status.items() if value or name in always}
 
 
 def _conditions(
-    counts: Counts, end: End | None, numbers: dict[str, Any], world: World
+    counts: Counts, end: End | None, numbers: dict[str, Any], world: Snapshot
 ) -> list[dict[str, Any]]:
     found = list(counts.status.get("conditions", ()))
     if end is None:
@@ -139,8 +138,10 @@ def _conditions(
     return found
 
 
-def _suspension(counts: Counts, found: list[dict[str, Any]], world: World) -> list[dict[str, Any]]:
-    is_suspended = conditions.find(found, "Suspended").get("status") == "True"
+def _suspension(
+    counts: Counts, found: list[dict[str, Any]], world: Snapshot
+) -> list[dict[str, Any]]:
+    is_suspended = conditions.find_condition(found, "Suspended").get("status") == "True"
     if bool(counts.spec.get("suspend")) == is_suspended:
         return found
     status, reason, text = (
@@ -153,7 +154,9 @@ def _suspension(counts: Counts, found: list[dict[str, Any]], world: World) -> li
     return [*found[: places[0]], new, *found[places[0] + 1 :]] if places else [*found, new]
 
 
-def _condition(world: World, kind: str, status: str, reason: str, message: str) -> dict[str, Any]:
+def _condition(
+    world: Snapshot, kind: str, status: str, reason: str, message: str
+) -> dict[str, Any]:
     return {
         "type": kind,
         "status": status,
@@ -164,9 +167,9 @@ def _condition(world: World, kind: str, status: str, reason: str, message: str) 
     }
 
 
-def _start(counts: Counts, found: list[dict[str, Any]], world: World) -> str | None:
+def _start(counts: Counts, found: list[dict[str, Any]], world: Snapshot) -> str | None:
     """Return since when a Job runs without a break."""
-    suspended = conditions.find(found, "Suspended")
+    suspended = conditions.find_condition(found, "Suspended")
     if suspended.get("status") == "True":
         return None
     return counts.status.get("startTime") or world.timestamp

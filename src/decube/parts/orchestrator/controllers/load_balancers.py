@@ -8,20 +8,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.model.selector import Selector
-from decube.parts.orchestrator.controllers.endpoint_pods import SERVICES
-from decube.parts.orchestrator.controllers.endpoint_slices import SLICES
 from decube.parts.orchestrator.controllers.plans import MANAGER, Plan, change_of
-from decube.parts.orchestrator.controllers.world import NODES, name_of
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.parts.orchestrator.model.labels import SERVICE_NAME
-from decube.parts.orchestrator.registry.strategies.core.taints import NOT_READY, UNREACHABLE
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY, TAINT_UNREACHABLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 _TYPE: Final = b'"LoadBalancer"'
@@ -32,10 +31,12 @@ class LoadBalancers:
     """Writes the addresses into the statuses of Services."""
 
     kind = SERVICES
-    uses = (NODES, SLICES)
+    uses = (NODES, ENDPOINT_SLICES)
     specs_only = (NODES,)
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a Service, that of a slice, or for a node all of this type."""
         namespace, name = kind.identity(entry.row.key)
         if kind is NODES:
@@ -43,9 +44,12 @@ class LoadBalancers:
                 if _TYPE in one.row.value:
                     yield SERVICES.identity(one.row.key)
         else:
-            yield namespace, entry.view.labels.get(SERVICE_NAME, "") if kind is SLICES else name
+            yield (
+                namespace,
+                entry.view.labels.get(SERVICE_NAME, "") if kind is ENDPOINT_SLICES else name,
+            )
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the change of the addresses."""
         spec = item["spec"]
         if spec["type"] != "LoadBalancer" or spec.get("loadBalancerClass") or _is_foreign(item):
@@ -73,7 +77,7 @@ def _is_foreign(service: Object) -> bool:
     )
 
 
-def _addresses(service: Object, world: World) -> list[str]:
+def _addresses(service: Object, world: Snapshot) -> list[str]:
     """Return the addresses of the nodes that pass connections on, in order."""
     nodes = [node for node in world.all(NODES) if _takes_part(node)]
     if service["spec"].get("externalTrafficPolicy") == "Local":
@@ -86,7 +90,7 @@ def _addresses(service: Object, world: World) -> list[str]:
 def _takes_part(node: Object) -> bool:
     taints = {taint["key"] for taint in node["spec"].get("taints", ())}
     return _EXCLUDED not in node["metadata"].get("labels", {}) and taints.isdisjoint(
-        (NOT_READY, UNREACHABLE)
+        (TAINT_NOT_READY, TAINT_UNREACHABLE)
     )
 
 
@@ -97,12 +101,12 @@ def _address(node: Object) -> str:
     return found.get("ExternalIP") or found.get("InternalIP", "")
 
 
-def _nodes_with_endpoints(service: Object, world: World) -> set[str]:
+def _nodes_with_endpoints(service: Object, world: Snapshot) -> set[str]:
     """Return the nodes that have a ready pod of a Service."""
     selector = Selector.equal_to({SERVICE_NAME: name_of(service)})
     return {
         endpoint.get("nodeName", "")
-        for part in world.selected(SLICES, service["metadata"]["namespace"], selector)
+        for part in world.selected(ENDPOINT_SLICES, service["metadata"]["namespace"], selector)
         for endpoint in part.get("endpoints") or ()
         if endpoint["conditions"].get("ready") is not False
     }

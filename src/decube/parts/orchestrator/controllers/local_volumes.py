@@ -11,8 +11,12 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
 from decube.parts.orchestrator.controllers.plans import Create, Plan, PlanNote, Remove, change_of
-from decube.parts.orchestrator.controllers.volume_binding import CLASSES
-from decube.parts.orchestrator.controllers.world import NODES, name_of, uid_of
+from decube.parts.orchestrator.model.kinds import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    STORAGE_CLASSES,
+)
 from decube.parts.orchestrator.model.local_volumes import (
     FINALIZER,
     NODE_LABEL,
@@ -24,6 +28,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     source_on,
     state_of,
 )
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.provisioning import (
     LOCAL,
     OFFERS_LOCAL,
@@ -33,12 +38,11 @@ from decube.parts.orchestrator.model.provisioning import (
     name_for,
     volume_for,
 )
-from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
 _NODE_CHECK_S: Final = 30.0
 _NOT_REQUESTED: Final = PlanNote(
@@ -61,23 +65,23 @@ class LocalStorageClass(OwnChanges):
     """Creates the class with the first node that offers volumes, if there is no other class."""
 
     kind = NODES
-    uses = (CLASSES,)
+    uses = (STORAGE_CLASSES,)
     specs_only = (NODES,)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the creation of the class."""
         offers = OFFERS_LOCAL in item["metadata"].get("annotations", {})
-        if not offers or any(True for _ in world.entries(CLASSES)):
+        if not offers or any(True for _ in world.entries(STORAGE_CLASSES)):
             return Plan()
-        return Plan([Create(CLASSES, _CLASS)])
+        return Plan([Create(STORAGE_CLASSES, _CLASS)])
 
 
 class LocalVolumes(OwnChanges):
     """Creates the volumes of claims."""
 
-    kind = CLAIMS
+    kind = PERSISTENT_VOLUME_CLAIMS
 
-    def plan(self, item: Object, world: World) -> Plan:  # noqa: ARG002 - the same for all
+    def plan(self, item: Object, world: Snapshot) -> Plan:  # noqa: ARG002 - the same for all
         """Return the creation of a volume, once a node was chosen."""
         node = item["metadata"].get("annotations", {}).get(SELECTED_NODE)
         if not node or not is_wanted(item, LOCAL):
@@ -85,29 +89,31 @@ class LocalVolumes(OwnChanges):
         name = name_for(item)
         volume = volume_for(item, LOCAL, source_on(node, name))
         metadata = metadata_on(node, name, State.PENDING)
-        return Plan([Create(VOLUMES, {**volume, "metadata": metadata})])
+        return Plan([Create(PERSISTENT_VOLUMES, {**volume, "metadata": metadata})])
 
 
 class ReleasedLocalVolumes(OwnChanges):
     """Removes the objects of volumes after their agents have dealt with the files."""
 
-    kind = VOLUMES
+    kind = PERSISTENT_VOLUMES
     uses = (NODES,)
     specs_only = (NODES,)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the removal of a volume, or what a volume of an earlier release lacks."""
         if not is_local(item):
             return Plan()
         if _is_finished(item, world):
-            return Plan([Remove(VOLUMES, "", name_of(item), uid_of(item), finalizer=FINALIZER)])
+            return Plan(
+                [Remove(PERSISTENT_VOLUMES, "", name_of(item), uid_of(item), finalizer=FINALIZER)]
+            )
         steps: list[Step] = [] if _managed(item) == item else [change_of(item, _managed)]
         if is_deletion_requested(item):
             return Plan(steps, _NODE_CHECK_S)
         return Plan(steps, notes=[_NOT_REQUESTED] if is_left(item, LOCAL) else [])
 
 
-def _is_finished(volume: Object, world: World) -> bool:
+def _is_finished(volume: Object, world: Snapshot) -> bool:
     """Return whether the object of a volume can go. That never deletes files."""
     metadata, state = volume["metadata"], state_of(volume)
     if "deletionTimestamp" in metadata and FINALIZER not in metadata.get("finalizers", ()):

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.controllers.plans import change_of, removal_of
-from decube.parts.orchestrator.controllers.pods import is_finished
-from decube.parts.orchestrator.controllers.world import NODES, PODS
 from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.model.pods import is_terminal
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
 WAIT_S: Final = 40.0
 """The time for a node to register again."""
@@ -31,7 +31,7 @@ class LostPods:
     def __init__(self) -> None:
         self._missing_s: dict[str, float] = {}
 
-    def plan(self, world: World, now_s: float) -> dict[str, Ending]:
+    def plan(self, world: Snapshot, now_s: float) -> dict[str, Ending]:
         """Return the ends of pods by the names of their nodes."""
         present = {NODES.identity(entry.row.key)[1] for entry in world.entries(NODES)}
         present.update(name for _, name in world.unreadable(NODES))
@@ -52,7 +52,7 @@ class LostPods:
             if pod["spec"].get("containers"):
                 ending = ended.setdefault(node, Ending([], []))
                 ending.removals.append(removal_of(pod, grace_s=0))
-                if not is_finished(pod):
+                if not is_terminal(pod):
                     ending.failures.append(_failure(pod, world.timestamp))
         return ended
 

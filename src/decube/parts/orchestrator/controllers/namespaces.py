@@ -10,20 +10,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
 from decube.parts.orchestrator.controllers.plans import Plan, Remove, change_of, status_change
-from decube.parts.orchestrator.controllers.world import PODS, name_of
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Guard, Step
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.relations import Relations, Relative
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
-NAMESPACES: Final = kind_of("v1", "Namespace")
 FINALIZER: Final = "kubernetes"
 _AT_ONCE: Final = 1000
 _AGAIN_S: Final = 0.2
@@ -57,7 +56,7 @@ class Namespaces(OwnChanges):
     def __init__(self, relations: Relations) -> None:
         self._relations = relations
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the deletion of the content, or of the namespace if it is empty."""
         finalizers = item.get("spec", {}).get("finalizers", [])
         if not item["metadata"].get("deletionTimestamp") or FINALIZER not in finalizers:
@@ -81,7 +80,7 @@ class Namespaces(OwnChanges):
     def _is_empty(self, item: Object) -> Guard:
         """Return the guard that nothing was created just before the deletion."""
 
-        async def check(_: Resources) -> bool:
+        async def check(_: Registry) -> bool:
             await self._relations.wait_until(Revision(int(item["metadata"]["resourceVersion"])))
             return not any(self._relations.content(name_of(item)))
 
@@ -92,7 +91,7 @@ class Namespaces(OwnChanges):
         return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
 
     def _conditions(
-        self, item: Object, content: list[Entry[Relative]], world: World
+        self, item: Object, content: list[Entry[Relative]], world: Snapshot
     ) -> list[dict[str, Any]]:
         """Return the conditions that say what a namespace waits for."""
         kinds = Counter(self._relations.kind_at(entry.row.key) for entry in content)
@@ -115,10 +114,10 @@ class Namespaces(OwnChanges):
 
 
 def _condition(
-    kind: str, found: dict[str, tuple[str, str]], before: list[dict[str, Any]], world: World
+    kind: str, found: dict[str, tuple[str, str]], before: list[dict[str, Any]], world: Snapshot
 ) -> dict[str, Any]:
     reason, message = found.get(kind, _FINE[kind])
-    status, old = "True" if kind in found else "False", conditions.find(before, kind)
+    status, old = "True" if kind in found else "False", conditions.find_condition(before, kind)
     since = old["lastTransitionTime"] if old.get("status") == status else world.timestamp
     return {
         "type": kind,

@@ -17,16 +17,18 @@ from decube.parts.orchestrator.controllers.node_taints import (
 )
 from decube.parts.orchestrator.controllers.node_zones import Health, Zones
 from decube.parts.orchestrator.controllers.plans import change_of
-from decube.parts.orchestrator.controllers.world import NODES, name_of, uid_of
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.registry.node_leases import LEASES, NAMESPACE
+from decube.parts.orchestrator.model.kinds import LEASES, NODES
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.model.nodes import ready_status
+from decube.parts.orchestrator.registry.node_leases import NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, KeysView
 
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
 GRACE_S: Final = 40.0
 _FIRST_GRACE_S: Final = 60.0
@@ -68,7 +70,7 @@ class NodeHealth:
         """The nodes that existed at the last plan."""
         return self._seen.keys()
 
-    def plan(self, world: World, now_s: float) -> Iterator[list[Step]]:
+    def plan(self, world: Snapshot, now_s: float) -> Iterator[list[Step]]:
         """Return what changes now, in parts between which others can work.
 
         Call it every few seconds, and when a node is due.
@@ -102,7 +104,7 @@ class NodeHealth:
         self._seen, self.due_s = seen, due_s
         yield steps + self._evictions(world, now_s)
 
-    def _evictions(self, world: World, now_s: float) -> list[Step]:
+    def _evictions(self, world: Snapshot, now_s: float) -> list[Step]:
         """Return the changes of the taints that evict pods."""
         counted = [one.health for one in self._seen.values() if not one.is_excluded]
         decision, now = self._zones.decide(counted, now_s), world.timestamp
@@ -123,8 +125,8 @@ class NodeHealth:
 
 def _read(node: Object, known: _Seen | None, lease: int, now_s: float) -> _Seen:
     """Return what matters of a changed node. Only its own reports show that it is alive."""
-    ready = conditions.readiness(node)
-    condition = conditions.find(node.get("status", {}).get("conditions"), "Ready")
+    ready = ready_status(node)
+    condition = conditions.find_condition(node.get("status", {}).get("conditions"), "Ready")
     reported = str(condition.get("lastHeartbeatTime", "")) if ready else ""
     is_same = known is not None and known.uid == uid_of(node)
     is_alive = not is_same or known is None or known.lease != lease or known.reported != reported

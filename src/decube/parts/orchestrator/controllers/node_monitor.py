@@ -11,15 +11,15 @@ from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.controllers.lost_pods import LostPods
 from decube.parts.orchestrator.controllers.node_health import GRACE_S, NodeHealth
 from decube.parts.orchestrator.controllers.plans import MANAGER, Plan, apply
-from decube.parts.orchestrator.controllers.world import NODES, PODS, World
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.registry.node_leases import LEASES
+from decube.parts.orchestrator.controllers.world import Snapshot
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import LEASES, NODES, PODS
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.service import Registry
 
 _INTERVAL_S: Final = 5.0
 _SOON_S: Final = 0.5
@@ -30,7 +30,7 @@ class NodeMonitor:
     """The running monitor."""
 
     def __init__(
-        self, resources: Resources, feeds: Feeds, clock: Clock, grace_s: float = GRACE_S
+        self, resources: Registry, feeds: WatchCaches, clock: Clock, grace_s: float = GRACE_S
     ) -> None:
         self._resources = resources
         self._feeds = feeds
@@ -48,14 +48,14 @@ class NodeMonitor:
                 has_changed = await self._look()
                 left_s = self._health.due_s - self._clock.monotonic_s()
                 pause_s = _SOON_S if has_changed else min(pause_s, max(left_s, _SOON_S))
-            except (Refused, DecubeError) as error:
+            except (StatusError, DecubeError) as error:
                 _log.warning("cannot look at the nodes now", error=str(error))
             await self._clock.sleep(pause_s)
 
     async def _look(self) -> bool:
         """Do what is due now, and return whether that was something about nodes."""
         now_s = self._clock.monotonic_s()
-        world = World(lambda kind: self._feeds.of(kind).cache, self._clock.now())
+        world = Snapshot(lambda kind: self._feeds.of(kind).cache, self._clock.now())
         steps: list[Step] = []
         for found in self._health.plan(world, now_s):
             steps += found
@@ -83,6 +83,6 @@ class NodeMonitor:
         """Return whether the store does not have a node either."""
         try:
             await self._resources.get(NODES, "", node)
-        except Refused as error:
+        except StatusError as error:
             return error.reason == "NotFound"
         return False

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.registry.strategies.core.taints import NOT_READY, UNREACHABLE
+from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY, TAINT_UNREACHABLE, ready_status
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 Taint = dict[str, Any]
 _PREFIX: Final = "node.kubernetes.io/"
 _UNSCHEDULABLE: Final = f"{_PREFIX}unschedulable"
 _BY_CONDITION: Final = {
-    ("Ready", "False"): NOT_READY,
-    ("Ready", "Unknown"): UNREACHABLE,
+    ("Ready", "False"): TAINT_NOT_READY,
+    ("Ready", "Unknown"): TAINT_UNREACHABLE,
     ("MemoryPressure", "True"): f"{_PREFIX}memory-pressure",
     ("DiskPressure", "True"): f"{_PREFIX}disk-pressure",
     ("NetworkUnavailable", "True"): f"{_PREFIX}network-unavailable",
@@ -32,7 +31,7 @@ def evicts(taint: Taint) -> bool:
 
 def is_failure(taint: Taint) -> bool:
     """Return whether a taint evicts pods because the node does not work."""
-    return evicts(taint) and taint["key"] in (NOT_READY, UNREACHABLE)
+    return evicts(taint) and taint["key"] in (TAINT_NOT_READY, TAINT_UNREACHABLE)
 
 
 def is_out_of_service(node: Object) -> bool:
@@ -59,7 +58,7 @@ def with_taints(node: Object, now: str) -> Object:
     ]
     known = {one["key"] for one in taints if one["effect"] == "NoSchedule"}
     taints += [_taint(key, "NoSchedule", now) for key in wanted if key not in known]
-    ready = conditions.readiness(node)
+    ready = ready_status(node)
     if any(map(is_failure, taints)) and ready:
         return with_eviction(_with(node, taints), now)
     return _with(node, taints)
@@ -67,7 +66,7 @@ def with_taints(node: Object, now: str) -> Object:
 
 def with_eviction(node: Object, now: str) -> Object:
     """Return a node with the taint that evicts its pods, or without it if the node is ready."""
-    key = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(conditions.readiness(node))
+    key = {"False": TAINT_NOT_READY, "Unknown": TAINT_UNREACHABLE}.get(ready_status(node))
     present = node["spec"].get("taints", [])
     taints = [one for one in present if not is_failure(one) or one["key"] == key]
     if key is not None and not any(map(is_failure, taints)):

@@ -14,19 +14,21 @@ import msgspec
 
 from decube.parts.orchestrator.controllers.node_taints import evicts, is_out_of_service, with_taints
 from decube.parts.orchestrator.controllers.plans import Plan, change_of, removal_of
-from decube.parts.orchestrator.controllers.pods import is_ending, is_finished, is_ready
 from decube.parts.orchestrator.controllers.taint_evictions import stay_s
-from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of, uid_of
 from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of, uid_of
+from decube.parts.orchestrator.model.nodes import ready_status
+from decube.parts.orchestrator.model.pods import is_ready, is_terminal
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 _EVICTED: Final = {
@@ -58,31 +60,33 @@ class Nodes:
     def __init__(self) -> None:
         self._problems: dict[str, _Problem] = {}
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a node. Its pods only matter while it has a problem."""
         if kind is NODES:
             yield kind.identity(entry.row.key)
         elif entry.view.spec.node_name in self._problems:
             yield "", entry.view.spec.node_name
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return new taints, and the evictions that are due."""
         plan, now = Plan(), world.timestamp
         item_after = with_taints(item, now)
         if item_after is not item:
             plan.steps.append(change_of(item, lambda node: with_taints(node, now)))
         taints = [taint for taint in item_after["spec"].get("taints", ()) if evicts(taint)]
-        is_silent = conditions.readiness(item) == "Unknown"
+        is_silent = ready_status(item) == "Unknown"
         if not taints and not is_silent:
             self._problems.pop(name_of(item), None)
             return plan
         problem = self._problems.setdefault(name_of(item), _Problem())
         # A pod without containers is only a record.
         found = [pod for pod in world.pods_on(name_of(item)) if pod["spec"].get("containers")]
-        pods = [pod for pod in found if not is_ending(pod)]
-        if is_out_of_service(item) and conditions.readiness(item) != "True":
+        pods = [pod for pod in found if not is_terminating(pod)]
+        if is_out_of_service(item) and ready_status(item) != "True":
             # No agent will confirm that they have stopped.
-            plan.steps += [removal_of(pod, grace_s=0) for pod in found if is_ending(pod)]
+            plan.steps += [removal_of(pod, grace_s=0) for pod in found if is_terminating(pod)]
         if is_silent:
             plan.steps += _silencing(pods, problem, now)
         if taints:
@@ -102,7 +106,7 @@ def _silencing(pods: list[Object], problem: _Problem, now: str) -> Iterable[Step
 
 
 def _evict(
-    plan: Plan, pods: list[Object], taints: list[Any], problem: _Problem, world: World
+    plan: Plan, pods: list[Object], taints: list[Any], problem: _Problem, world: Snapshot
 ) -> None:
     """Add the evictions that are due, and when to look again."""
     problem.since = {uid_of(pod): problem.since.get(uid_of(pod), world.now) for pod in pods}
@@ -115,11 +119,11 @@ def _evict(
         if ends > world.now:
             waits.append((ends - world.now).total_seconds())
             continue
-        if not is_finished(pod):
+        if not is_terminal(pod):
             new = {**_EVICTED, "lastTransitionTime": world.timestamp}
             plan.steps.append(change_of(pod, partial(_with_condition, new=new), "status"))
         plan.steps.append(removal_of(pod))
-    plan.again_s = min(waits, default=None)
+    plan.requeue_after_s = min(waits, default=None)
 
 
 def _with_condition(pod: Object, new: dict[str, Any]) -> Object:

@@ -5,33 +5,34 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Change, Create, Remove
-from decube.parts.orchestrator.controllers.world import PODS, name_of, place_of, uid_of
-from decube.parts.orchestrator.registry.event_recording import Note, Reference
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import key_of, name_of, uid_of
+from decube.parts.orchestrator.registry.event_recording import Event, Reference
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.controllers.plans import Outcome, PlanNote, Step
-    from decube.parts.orchestrator.model.errors import Refused
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.errors import StatusError
+    from decube.parts.orchestrator.model.metadata import Object
 
 _AT_ONCE: Final = 25
 """The events that one plan can have. Thousands of equal ones would help nobody."""
 
 
-def note_about(item: Object, said: PlanNote) -> Note:
+def note_about(item: Object, said: PlanNote) -> Event:
     """Return the event for what a plan says about its object."""
-    about = Reference(item["apiVersion"], item["kind"], *place_of(item), uid_of(item))
-    return Note(about, said.reason, said.message, type="Warning" if said.is_warning else "Normal")
+    about = Reference(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
+    return Event(about, said.reason, said.message, type="Warning" if said.is_warning else "Normal")
 
 
-def notes_of(owner: Object, outcome: Outcome) -> Iterator[Note]:
+def notes_of(owner: Object, outcome: Outcome) -> Iterator[Event]:
     """Yield the events about an object after its plan."""
-    about = Reference(owner["apiVersion"], owner["kind"], *place_of(owner), uid_of(owner))
+    about = Reference(owner["apiVersion"], owner["kind"], *key_of(owner), uid_of(owner))
     # One event for each reason: the other rejections of a plan usually have the same cause.
     failures = dict(_failure(owner, *rejection) for rejection in reversed(outcome.rejected))
     for reason, text in failures.items():
-        yield Note(about, reason, text, type="Warning")
+        yield Event(about, reason, text, type="Warning")
     if owner["kind"] == "Node":
         yield from _evictions(outcome)
     if not about.namespace:
@@ -39,10 +40,10 @@ def notes_of(owner: Object, outcome: Outcome) -> Iterator[Note]:
     for step, name in outcome.done[:_AT_ONCE]:
         reason, text = _text(owner, step, name)
         if text:
-            yield Note(about, reason, text)
+            yield Event(about, reason, text)
 
 
-def _failure(owner: Object, step: Step, error: Refused) -> tuple[str, str]:
+def _failure(owner: Object, step: Step, error: StatusError) -> tuple[str, str]:
     """Return the reason and the text of the event about a rejected step, as Kubernetes has them."""
     if isinstance(step, Change):
         return "FailedUpdate", f"Error updating {step.kind.singular} {step.name}: {error.message}"
@@ -59,13 +60,13 @@ def _failure(owner: Object, step: Step, error: Refused) -> tuple[str, str]:
     return reason, f"Error {action}{noun}: {error.message}"
 
 
-def _evictions(outcome: Outcome) -> Iterator[Note]:
+def _evictions(outcome: Outcome) -> Iterator[Event]:
     """Yield the events about the pods that had to leave a node."""
     for step, name in outcome.done:
         if isinstance(step, Remove) and step.kind is PODS:
             about = Reference("v1", "Pod", step.namespace, name, step.uid)
             text = f"Marking for deletion Pod {step.namespace}/{name}"
-            yield Note(about, "TaintManagerEviction", text)
+            yield Event(about, "TaintManagerEviction", text)
 
 
 def _text(owner: Object, step: Step, name: str) -> tuple[str, str]:

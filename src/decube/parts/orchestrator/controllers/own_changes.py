@@ -8,9 +8,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
+    from decube.parts.orchestrator.controllers.world import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 
@@ -21,7 +21,9 @@ class OwnChanges:
     uses: tuple[ResourceKind, ...] = ()
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the object itself."""
         if kind is self.kind:
             yield kind.identity(entry.row.key)

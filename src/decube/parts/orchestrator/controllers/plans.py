@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.controllers.world import place_of, uid_of
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import Object, ResourceKind, kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import ResourceKind, kind_of
+from decube.parts.orchestrator.model.metadata import Object, key_of, uid_of
 from decube.parts.orchestrator.registry.admission.webhooks.answers import Denial
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 MANAGER: Final = "kube-controller-manager"
 """The name of all controllers in `managedFields`."""
@@ -28,7 +28,7 @@ _AT_ONCE: Final = 32
 _EXPECTED: Final = frozenset({"NotFound", "Conflict"})
 
 
-Guard = Callable[["Resources"], Awaitable[bool]]
+Guard = Callable[["Registry"], Awaitable[bool]]
 
 
 class Create(msgspec.Struct, frozen=True):
@@ -93,7 +93,7 @@ class Plan(msgspec.Struct):
     """Steps in any order, and after how many seconds to plan again without a change."""
 
     steps: list[Step] = msgspec.field(default_factory=list)
-    again_s: float | None = None
+    requeue_after_s: float | None = None
     notes: list[PlanNote] = msgspec.field(default_factory=list)
 
 
@@ -107,18 +107,18 @@ class Outcome(msgspec.Struct):
 
     done: list[tuple[Step, str]] = msgspec.field(default_factory=list)
     written: dict[str, int] = msgspec.field(default_factory=dict)
-    rejected: list[tuple[Step, Refused]] = msgspec.field(default_factory=list)
+    rejected: list[tuple[Step, StatusError]] = msgspec.field(default_factory=list)
     exists: bool = False
     error: Exception | None = None
 
     @property
-    def refusal(self) -> Refused | None:
+    def refusal(self) -> StatusError | None:
         """The first rejection of a creation or deletion, else that of an update."""
         ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], Change))
         return ordered[0][1] if ordered else None
 
 
-async def apply(resources: Resources, plan: Plan, manager: str) -> Outcome:
+async def apply(resources: Registry, plan: Plan, manager: str) -> Outcome:
     """Do the steps of a plan, some at once.
 
     One object is created before the others: if it is refused, so would they be.
@@ -132,7 +132,7 @@ async def apply(resources: Resources, plan: Plan, manager: str) -> Outcome:
                 return
             try:
                 revision, names = await _do(resources, step, manager)
-            except Refused as error:
+            except StatusError as error:
                 _note(outcome, step, error)
             except Exception as error:  # noqa: BLE001 - reported with what the others wrote
                 outcome.error = outcome.error or error
@@ -157,7 +157,7 @@ async def apply(resources: Resources, plan: Plan, manager: str) -> Outcome:
     return outcome
 
 
-async def _creations(resources: Resources, step: Create) -> list[Create]:
+async def _creations(resources: Registry, step: Create) -> list[Create]:
     """Return the step, or one for each of its copies if something looks at each of them."""
     namespace = step.item["metadata"].get("namespace", "")
     if step.copies == 1 or await resources.can_copy(step.kind, namespace):
@@ -170,7 +170,7 @@ def _stops_creations(outcome: Outcome, kind: ResourceKind) -> bool:
     return outcome.error is not None or kind in rejected
 
 
-def _note(outcome: Outcome, step: Step, error: Refused) -> None:
+def _note(outcome: Outcome, step: Step, error: StatusError) -> None:
     """Note a rejection, unless it only means that the cache was older than the store."""
     if isinstance(error, Denial):  # a webhook can give any reason
         outcome.rejected.append((step, error))
@@ -180,12 +180,12 @@ def _note(outcome: Outcome, step: Step, error: Refused) -> None:
         outcome.rejected.append((step, error))
 
 
-def _is_namespace_terminating(error: Refused) -> bool:
+def _is_namespace_terminating(error: StatusError) -> bool:
     causes = error.details.get("causes", ())
     return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)
 
 
-async def _do(resources: Resources, step: Step, manager: str) -> tuple[int, list[str]]:
+async def _do(resources: Registry, step: Step, manager: str) -> tuple[int, list[str]]:
     """Do a step, and return its last revision and the names of its objects."""
     if isinstance(step, Create):
         if step.copies > 1:
@@ -221,9 +221,9 @@ async def _do(resources: Resources, step: Step, manager: str) -> tuple[int, list
 def is_alive(owner: Object) -> Guard:
     """Return the guard that an object exists and is not being deleted."""
 
-    async def check(resources: Resources) -> bool:
+    async def check(resources: Registry) -> bool:
         kind = kind_of(owner["apiVersion"], owner["kind"])
-        found = await resources.get(kind, *place_of(owner))
+        found = await resources.get(kind, *key_of(owner))
         return uid_of(found) == uid_of(owner) and not found["metadata"].get("deletionTimestamp")
 
     return check
@@ -255,7 +255,7 @@ def change_of(
         return change(current) if uid_of(current) == uid else current
 
     kind = kind_of(item["apiVersion"], item["kind"])
-    return Change(kind, *place_of(item), change_same, subresource, guard)
+    return Change(kind, *key_of(item), change_same, subresource, guard)
 
 
 def status_change(item: Object, status: dict[str, object]) -> Change:
@@ -266,4 +266,4 @@ def status_change(item: Object, status: dict[str, object]) -> Change:
 def removal_of(item: Object, *, grace_s: int | None = None) -> Remove:
     """Return the step that deletes an object."""
     kind = kind_of(item["apiVersion"], item["kind"])
-    return Remove(kind, *place_of(item), uid_of(item), grace_s=grace_s)
+    return Remove(kind, *key_of(item), uid_of(item), grace_s=grace_s)

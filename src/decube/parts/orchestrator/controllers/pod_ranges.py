@@ -8,14 +8,15 @@ import msgspec
 
 from decube.parts.orchestrator.controllers.own_changes import OwnChanges
 from decube.parts.orchestrator.controllers.plans import Plan, change_of
-from decube.parts.orchestrator.controllers.world import NODES, name_of
+from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.number_ranges import POD_NETWORK
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
 _LENGTH: Final = 24
 _AGAIN_S: Final = 1.0
@@ -51,7 +52,7 @@ class PodRanges(OwnChanges):
         self._chosen: dict[str, str] = {}
         self._looked: datetime | None = None
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the range for a node without one."""
         name = name_of(item)
         if present := item["spec"].get("podCIDR"):
@@ -64,7 +65,7 @@ class PodRanges(OwnChanges):
         if name not in self._chosen:
             self._look(world)
             if not self._free:
-                return Plan(again_s=_FULL_S)
+                return Plan(requeue_after_s=_FULL_S)
             self._chosen[name], _ = self._free.popitem()
         chosen = self._chosen[name]
 
@@ -75,7 +76,7 @@ class PodRanges(OwnChanges):
 
         return Plan([change_of(item, change)], _AGAIN_S)
 
-    def _look(self, world: World) -> None:
+    def _look(self, world: Snapshot) -> None:
         """Find the free ranges when none is known, but not for each of many nodes."""
         is_recent = self._looked and (world.now - self._looked).total_seconds() < _FULL_S
         if self._free or is_recent:

@@ -6,13 +6,16 @@ import copy
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.controllers.world import owner_reference
-from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.metadata import controller_reference
+from decube.parts.orchestrator.model.pods import (
+    is_ready,
+    phase_of,
+    ready_condition,
+)
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
-_FINISHED: Final = ("Succeeded", "Failed")
 _PHASES: Final = ("Pending", "Unknown", "Running")
 _DELETION_COST: Final = "controller.kubernetes.io/pod-deletion-cost"
 
@@ -29,45 +32,15 @@ def pod_of(owner: Object, template: dict[str, Any], name: str = "") -> Object:
             "labels": metadata.get("labels", {}),
             "annotations": metadata.get("annotations", {}),
             "finalizers": metadata.get("finalizers", []),
-            "ownerReferences": [owner_reference(owner)],
+            "ownerReferences": [controller_reference(owner)],
         },
         "spec": template.get("spec", {}),
     }
 
 
-def phase_of(pod: Object) -> str:
-    """Return the phase of a pod."""
-    phase: str = pod.get("status", {}).get("phase", "Pending")
-    return phase
-
-
-def is_finished(pod: Object) -> bool:
-    """Return whether all containers have ended and will not start again."""
-    return phase_of(pod) in _FINISHED
-
-
-def is_ending(pod: Object) -> bool:
-    """Return whether a pod is being deleted."""
-    return bool(pod["metadata"].get("deletionTimestamp"))
-
-
-def is_active(pod: Object) -> bool:
-    """Return whether a pod runs or will run."""
-    return not is_finished(pod) and not is_ending(pod)
-
-
-def is_ready(pod: Object) -> bool:
-    """Return whether a pod can take requests."""
-    return _ready(pod).get("status") == "True"
-
-
-def _ready(pod: Object) -> dict[str, Any]:
-    return conditions.find(pod.get("status", {}).get("conditions"), "Ready")
-
-
 def available_in_s(pod: Object, min_ready_s: int, now: datetime) -> float | None:
     """Return after how many seconds a pod counts as available: 0 if it does, None if not ready."""
-    ready = _ready(pod)
+    ready = ready_condition(pod)
     if ready.get("status") != "True":
         return None
     since = ready.get("lastTransitionTime")
@@ -108,7 +81,7 @@ def by_worth(pods: list[Object]) -> list[Object]:
             is_ready(pod),
             _cost(pod),
             -ready_on.get(node, 0),
-            _reversed(_ready(pod).get("lastTransitionTime", "")),
+            _reversed(ready_condition(pod).get("lastTransitionTime", "")),
             -_restarts(pod),
             _reversed(pod["metadata"]["creationTimestamp"]),
         )

@@ -11,8 +11,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.errors import Compacted
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES
 from decube.parts.orchestrator.registry.custom.rule_messages import TypeCheck
 from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Catalogue, Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 
-POLICIES: Final = kind_of("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy")
 _NAME: Final = "validatingadmissionpolicy-status"
 _TYPES_MAX: Final = 10
 
@@ -38,8 +38,8 @@ class PolicyTypes:
 
     def __init__(
         self,
-        resources: Resources,
-        feeds: Feeds,
+        resources: Registry,
+        feeds: WatchCaches,
         process: RuleProcess,
         clock: Clock,
         status: ControllerStatus | None = None,
@@ -58,25 +58,30 @@ class PolicyTypes:
             tasks.create_task(self._follow(), name=f"{_NAME}-changes")
 
     async def _follow(self) -> None:
-        cache = self._feeds.of(POLICIES).cache
+        cache = self._feeds.of(VALIDATING_ADMISSION_POLICIES).cache
         while True:
             await cache.wait_until_loaded()
             seen = cache.revision
             for entry in list(cache.entries()):
-                self._controller.add(POLICIES.identity(entry.row.key)[1])
+                self._controller.add(VALIDATING_ADMISSION_POLICIES.identity(entry.row.key)[1])
             try:
                 async for events in cache.watch(seen):
                     for event in events:
                         if event.after is not None:
-                            self._controller.add(POLICIES.identity(event.after.row.key)[1])
+                            self._controller.add(
+                                VALIDATING_ADMISSION_POLICIES.identity(event.after.row.key)[1]
+                            )
             except Compacted:
                 continue
 
     async def _reconcile(self, name: str) -> None:
-        if POLICIES.key("", name) in self._feeds.of(POLICIES).cache.unreadable:
+        if (
+            VALIDATING_ADMISSION_POLICIES.key("", name)
+            in self._feeds.of(VALIDATING_ADMISSION_POLICIES).cache.unreadable
+        ):
             return
         try:
-            policy = await self._resources.get(POLICIES, "", name)
+            policy = await self._resources.get(VALIDATING_ADMISSION_POLICIES, "", name)
             generation = policy["metadata"]["generation"]
             if policy.get("status", {}).get("observedGeneration", 0) >= generation:
                 return
@@ -87,12 +92,12 @@ class PolicyTypes:
             }
             options = WriteOptions(manager=_NAME, subresource="status")
             await self._resources.update(
-                POLICIES,
+                VALIDATING_ADMISSION_POLICIES,
                 ("", name),
                 lambda item: {**item, "status": {**item.get("status", {}), **status}},
                 options,
             )
-        except Refused as error:
+        except StatusError as error:
             if error.reason != "NotFound":
                 raise
 

@@ -10,32 +10,31 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Change, Plan
-from decube.parts.orchestrator.controllers.world import place_of
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+    RESOURCE_QUOTAS,
+    SERVICES,
+)
+from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import Amounts, added, written
 from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
-from decube.parts.orchestrator.registry.quotas.usage import (
-    CLAIMS,
-    PODS,
-    QUOTAS,
-    SERVICES,
-    counts_of,
-    usage_of,
-)
+from decube.parts.orchestrator.registry.quotas.usage import counts_of, usage_of
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.parts.orchestrator.registry.selection import View
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
-_MEASURED: Final = (PODS, CLAIMS, SERVICES)
+_MEASURED: Final = (PODS, PERSISTENT_VOLUME_CLAIMS, SERVICES)
 """The kinds whose objects use different amounts. Others are only counted."""
 _AGAIN_S: Final = 5.0
 
@@ -43,32 +42,34 @@ _AGAIN_S: Final = 5.0
 class Quotas:
     """Keeps the statuses of ResourceQuotas."""
 
-    kind = QUOTAS
+    kind = RESOURCE_QUOTAS
     uses: tuple[ResourceKind, ...] = _MEASURED
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def __init__(self, feeds: Feeds) -> None:
+    def __init__(self, feeds: WatchCaches) -> None:
         self._feeds = feeds
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a quota, or those that count an object."""
         namespace, name = kind.identity(entry.row.key)
-        if kind is QUOTAS:
+        if kind is RESOURCE_QUOTAS:
             yield namespace, name
             return
-        for quota in world.entries_in(QUOTAS, namespace):
-            yield QUOTAS.identity(quota.row.key)
+        for quota in world.entries_in(RESOURCE_QUOTAS, namespace):
+            yield RESOURCE_QUOTAS.identity(quota.row.key)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new status if it has changed."""
         status = self._status(item, world)
         is_counted = any(name not in _names(_MEASURED) for name in status["hard"])
-        again_s = _AGAIN_S if is_counted else None
+        requeue_after_s = _AGAIN_S if is_counted else None
         if status == item.get("status"):
-            return Plan(again_s=again_s)
+            return Plan(requeue_after_s=requeue_after_s)
         version = item["metadata"]["resourceVersion"]
 
-        async def is_complete(_: Resources) -> bool:
+        async def is_complete(_: Registry) -> bool:
             revision = Revision(int(version))
             for kind in _MEASURED:
                 await self._feeds.of(kind).cache.wait_until(revision)
@@ -79,13 +80,13 @@ class Quotas:
             is_same = current["metadata"]["resourceVersion"] == version
             return {**current, "status": status} if is_same else current
 
-        step = Change(QUOTAS, *place_of(item), change, "status", is_complete)
-        return Plan([step], again_s or _AGAIN_S)
+        step = Change(RESOURCE_QUOTAS, *key_of(item), change, "status", is_complete)
+        return Plan([step], requeue_after_s or _AGAIN_S)
 
-    def _status(self, item: Object, world: World) -> Object:
+    def _status(self, item: Object, world: Snapshot) -> Object:
         hard = item["spec"].get("hard", {})
         used: Amounts = {name: Quantity(0) for name in hard}
-        namespace, _ = place_of(item)
+        namespace, _ = key_of(item)
         for kind in _MEASURED:
             for entry in world.entries_in(kind, namespace):
                 found = world.read(kind, entry)

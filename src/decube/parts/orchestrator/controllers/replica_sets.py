@@ -7,25 +7,17 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.claims import OwnerPlanner, claim
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of, status_change
-from decube.parts.orchestrator.controllers.pods import (
-    available_in_s,
-    by_worth,
-    is_active,
-    is_ending,
-    is_finished,
-    is_ready,
-    pod_of,
-)
-from decube.parts.orchestrator.controllers.world import PODS, uid_of
+from decube.parts.orchestrator.controllers.pods import available_in_s, by_worth, pod_of
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS
+from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
+from decube.parts.orchestrator.model.pods import is_active, is_ready, is_terminal
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import Outlines, World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Outlines, Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
-REPLICA_SETS: Final = kind_of("apps/v1", "ReplicaSet")
 FAILURE: Final = "ReplicaFailure"
 _BURST: Final = 500
 _STARTING_MAX: Final = 16
@@ -42,7 +34,7 @@ class ReplicaSets(OwnerPlanner):
         # Only of those whose pods start: a large one is planned for many times until all run.
         self._outlines: dict[str, Outlines] = {}
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the missing pods, those that are too many, and the new status."""
         spec = item["spec"]
         outlines = world.outlines(item, self._outlines.pop(uid_of(item), {}))
@@ -66,7 +58,7 @@ class ReplicaSets(OwnerPlanner):
             "observedGeneration": item["metadata"]["generation"],
         }
         if self.counts_ending:
-            ending = sum(is_ending(pod) and not is_finished(pod) for pod in owned)
+            ending = sum(is_terminating(pod) and not is_terminal(pod) for pod in owned)
             status["terminatingReplicas"] = ending
         if found := _failure(item, missing, world):
             status["conditions"] = found
@@ -102,14 +94,14 @@ def _counted(**counts: int) -> dict[str, int]:
     return {name: number for name, number in counts.items() if number}
 
 
-def _failure(item: Object, missing: int, world: World) -> list[dict[str, Any]]:
+def _failure(item: Object, missing: int, world: Snapshot) -> list[dict[str, Any]]:
     """Return the conditions: whether pods could not be created or deleted."""
     found = item.get("status", {}).get("conditions", [])
     if not world.refusal or not missing:
-        return conditions.without(found, FAILURE)
+        return conditions.without_condition(found, FAILURE)
     reason = "FailedCreate" if missing > 0 else "FailedDelete"
     # The message has a generated name, and to update it would start the next plan at once.
-    if conditions.find(found, FAILURE).get("reason") == reason:
+    if conditions.find_condition(found, FAILURE).get("reason") == reason:
         return list(found)
     failure = {
         "type": FAILURE,
@@ -118,4 +110,4 @@ def _failure(item: Object, missing: int, world: World) -> list[dict[str, Any]]:
         "reason": reason,
         "message": world.refusal,
     }
-    return [*conditions.without(found, FAILURE), failure]
+    return [*conditions.without_condition(found, FAILURE), failure]

@@ -12,8 +12,8 @@ from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Plan
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 class _Spec(msgspec.Struct):
@@ -33,7 +33,7 @@ class ReplicationControllers(ReplicaSets):
     kind = kind_of("v1", "ReplicationController")
     counts_ending = False
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return what a ReplicaSet with the same labels needs."""
         spec = {**item["spec"], "selector": {"matchLabels": item["spec"]["selector"]}}
         return super().plan({**item, "spec": spec}, world)

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.controllers.portions import portion
-from decube.parts.orchestrator.controllers.world import name_of, owner_reference
+from decube.parts.orchestrator.model.metadata import controller_reference, name_of
 from decube.parts.orchestrator.registry.metadata import SUFFIX_LETTERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 HASH: Final = "pod-template-hash"
 REVISION: Final = "deployment.kubernetes.io/revision"
@@ -142,7 +142,7 @@ def new_set(deployment: Object) -> Object:
         "metadata": {
             "name": f"{name[: _NAME_LENGTH_MAX - len(mark) - 1]}-{mark}",
             "namespace": deployment["metadata"]["namespace"],
-            "ownerReferences": [owner_reference(deployment)],
+            "ownerReferences": [controller_reference(deployment)],
             "labels": labels,
         },
         "spec": {

@@ -8,19 +8,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Plan, change_of
-from decube.parts.orchestrator.registry.aggregated_roles import (
-    AGGREGATION,
-    CLUSTER_ROLES,
-    collected_rules,
-)
+from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES
+from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION, collected_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 _FIELD: Final = f'"{AGGREGATION}"'.encode()
@@ -33,13 +30,15 @@ class RoleAggregation:
     uses: tuple[ResourceKind, ...] = ()
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return all aggregated roles."""
         return [
             kind.identity(one.row.key) for one in world.entries(kind) if _FIELD in one.row.value
         ]
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the change of the rules."""
         if AGGREGATION not in item:
             return Plan()

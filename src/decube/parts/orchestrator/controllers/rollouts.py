@@ -20,7 +20,7 @@ from decube.parts.orchestrator.controllers.revisions import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 def is_resized(deployment: Object, members: list[Member]) -> bool:

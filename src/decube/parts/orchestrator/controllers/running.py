@@ -22,7 +22,8 @@ from decube.kit.errors import Compacted, DecubeError, Denied
 from decube.kit.portions import in_portions
 from decube.parts.orchestrator.controllers.notes import note_about, notes_of
 from decube.parts.orchestrator.controllers.plans import MANAGER, PlanNote, apply
-from decube.parts.orchestrator.controllers.world import World, place_of
+from decube.parts.orchestrator.controllers.world import Snapshot
+from decube.parts.orchestrator.model.metadata import ObjectKey, key_of
 from decube.parts.orchestrator.registry.event_recording import EventRecorder
 from decube.reconcile.controller import Controller
 from decube.store.types import Revision
@@ -35,10 +36,11 @@ if TYPE_CHECKING:
     from decube.objects.cache_history import CacheEvent
     from decube.parts.orchestrator.controllers.plans import Outcome, Plan
     from decube.parts.orchestrator.controllers.world import Objects
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.parts.orchestrator.registry.selection import View
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 
 _WORKERS: Final = 16
@@ -51,8 +53,6 @@ _RESYNC_S: Final = 1.0
 _RESYNC_S_PER_OBJECT: Final = 0.01
 _NAME_TAKEN_S: Final = 1.0
 """The time after which a name that another object has is tried again."""
-Place = tuple[str, str]
-"""The namespace and name of an object."""
 
 
 class Planner(Protocol):
@@ -77,11 +77,13 @@ class Planner(Protocol):
         """The kinds of which `plan` reads only labels and specs, but no statuses."""
         ...
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return what is missing in the world for an object. Changes nothing."""
         ...
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the places of objects to plan for."""
         ...
 
@@ -97,8 +99,8 @@ class Running:
     def __init__(
         self,
         planner: Planner,
-        resources: Resources,
-        feeds: Feeds,
+        resources: Registry,
+        feeds: WatchCaches,
         clock: Clock,
         status: ControllerStatus | None = None,
     ) -> None:
@@ -109,13 +111,13 @@ class Running:
         self._clock = clock
         self._name = f"{planner.kind.singular}-controller"
         self._at_start: dict[str, int] = {}
-        self._written: dict[Place, dict[str, int]] = {}
-        self._unsure: set[Place] = set()
-        self._refusals: dict[Place, str] = {}
-        self._pauses_s: dict[Place, float] = {}
-        self._said: dict[Place, list[PlanNote]] = {}
+        self._written: dict[ObjectKey, dict[str, int]] = {}
+        self._unsure: set[ObjectKey] = set()
+        self._refusals: dict[ObjectKey, str] = {}
+        self._pauses_s: dict[ObjectKey, float] = {}
+        self._said: dict[ObjectKey, list[PlanNote]] = {}
         self._events = EventRecorder(resources, clock, self._name)
-        self._controller: Controller[Place] = Controller(
+        self._controller: Controller[ObjectKey] = Controller(
             self._name, self._reconcile, workers=_WORKERS, clock=clock, status=status
         )
         self._needs_resync = asyncio.Event()
@@ -187,13 +189,13 @@ class Running:
                     self._controller.add(kind.identity(entry.row.key))
             await self._clock.sleep(_RESYNC_S + len(cache) * _RESYNC_S_PER_OBJECT)
 
-    def _world(self, refusal: str = "") -> World:
-        return World(self._objects, self._clock.now(), refusal)
+    def _world(self, refusal: str = "") -> Snapshot:
+        return Snapshot(self._objects, self._clock.now(), refusal)
 
     def _objects(self, kind: ResourceKind) -> Objects:
         return self._feeds.of(kind).cache
 
-    async def _reconcile(self, place: Place) -> float | None:
+    async def _reconcile(self, place: ObjectKey) -> float | None:
         if not self._at_start:
             self._at_start = await self._newest()
         if place in self._unsure:
@@ -226,7 +228,7 @@ class Running:
             self._record_failure(item, outcome.error)
         self._record(item, plan, outcome)
         self._note(place, outcome)
-        return _NAME_TAKEN_S if outcome.exists else plan.again_s
+        return _NAME_TAKEN_S if outcome.exists else plan.requeue_after_s
 
     def _record_failure(self, item: Object, error: Exception) -> None:
         cause = error.message if isinstance(error, DecubeError) else repr(error)
@@ -239,18 +241,18 @@ class Running:
         """Record the events of a plan. What it says again is not repeated."""
         for note in notes_of(item, outcome):
             self._events.record(note)
-        if plan.notes != self._said.pop(place_of(item), []):
+        if plan.notes != self._said.pop(key_of(item), []):
             for said in plan.notes:
                 self._events.record(note_about(item, said))
         if plan.notes:
-            self._said[place_of(item)] = plan.notes
+            self._said[key_of(item)] = plan.notes
 
     async def _newest(self) -> dict[str, int]:
         """Return for each kind the revision that has all writes until now."""
         revision = await self._resources.revision()
         return {kind.title: revision for kind in self._kinds}
 
-    def _note(self, place: Place, outcome: Outcome) -> None:
+    def _note(self, place: ObjectKey, outcome: Outcome) -> None:
         """Keep what the next plan for an object needs. Raises what delays it."""
         if outcome.written:
             self._written[place] = outcome.written

@@ -7,15 +7,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.histories import HASH
 from decube.parts.orchestrator.controllers.pods import pod_of
-from decube.parts.orchestrator.controllers.world import name_of, owner_reference
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.metadata import controller_reference, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
-CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
 _NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 _INDEX_LABEL: Final = "apps.kubernetes.io/pod-index"
 
@@ -78,8 +76,8 @@ def claim_owner(owner: Object, ordinal: int, pod: Object | None) -> dict[str, An
     policy = owner["spec"].get("persistentVolumeClaimRetentionPolicy", {})
     start = first_ordinal(owner)
     if start <= ordinal < start + owner["spec"]["replicas"]:
-        return owner_reference(owner) if policy.get("whenDeleted") == "Delete" else None
-    return owner_reference(pod) if pod and policy.get("whenScaled") == "Delete" else None
+        return controller_reference(owner) if policy.get("whenDeleted") == "Delete" else None
+    return controller_reference(pod) if pod and policy.get("whenScaled") == "Delete" else None
 
 
 def first_ordinal(owner: Object) -> int:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.controllers.claims import OwnerPlanner, claim
-from decube.parts.orchestrator.controllers.histories import REVISIONS, History
+from decube.parts.orchestrator.controllers.histories import History
 from decube.parts.orchestrator.controllers.plans import (
     Create,
     Plan,
@@ -18,16 +18,9 @@ from decube.parts.orchestrator.controllers.plans import (
     removal_of,
     status_change,
 )
-from decube.parts.orchestrator.controllers.pods import (
-    available_in_s,
-    is_ending,
-    is_finished,
-    is_ready,
-    phase_of,
-)
+from decube.parts.orchestrator.controllers.pods import available_in_s
 from decube.parts.orchestrator.controllers.portions import portion
 from decube.parts.orchestrator.controllers.stateful_pods import (
-    CLAIMS,
     claim_owner,
     claims_of,
     first_ordinal,
@@ -35,15 +28,20 @@ from decube.parts.orchestrator.controllers.stateful_pods import (
     ordinal_of,
     revision_of,
 )
-from decube.parts.orchestrator.controllers.world import PODS, name_of
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    CONTROLLER_REVISIONS,
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+    STATEFUL_SETS,
+)
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.pods import is_ready, is_terminal, phase_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
 
-STATEFUL_SETS: Final = kind_of("apps/v1", "StatefulSet")
 _BURST: Final = 500
 
 
@@ -51,9 +49,9 @@ class StatefulSets(OwnerPlanner):
     """Creates and deletes pods with numbers, and creates their claims."""
 
     kind = STATEFUL_SETS
-    uses = (PODS, CLAIMS, REVISIONS)
+    uses = (PODS, PERSISTENT_VOLUME_CLAIMS, CONTROLLER_REVISIONS)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the next pods to start or end, and the new status."""
         history = History(item, world)
         pods, steps = claim(item, PODS, world)
@@ -77,7 +75,7 @@ class StatefulSets(OwnerPlanner):
 class _Members:
     """The pods of a StatefulSet by number."""
 
-    def __init__(self, item: Object, pods: list[Object], history: History, world: World) -> None:
+    def __init__(self, item: Object, pods: list[Object], history: History, world: Snapshot) -> None:
         self.item, self.spec, self.history, self.world = item, item["spec"], history, world
         self.min_ready_s: int = self.spec.get("minReadySeconds", 0)
         self.is_ordered = self.spec["podManagementPolicy"] != "Parallel"
@@ -93,7 +91,7 @@ class _Members:
         self.before: str = before if before in known else self.newest
 
     def _is_available(self, pod: Object | None) -> bool:
-        if pod is None or is_ending(pod):
+        if pod is None or is_terminating(pod):
             return False
         return available_in_s(pod, self.min_ready_s, self.world.now) == 0
 
@@ -106,7 +104,7 @@ class _Members:
                 claims = self._missing_claims(number)
                 needs = frozenset(name_of(step.item) for step in claims)
                 steps += [*claims, Create(PODS, self._new_pod(number), needs=needs)]
-            elif is_finished(pod) and not is_ending(pod):
+            elif is_terminal(pod) and not is_terminating(pod):
                 steps.append(removal_of(pod))
             elif phase_of(pod) == "Pending":
                 steps += self._missing_claims(number)
@@ -120,9 +118,9 @@ class _Members:
             return steps + [
                 removal_of(self.pods[number])
                 for number in surplus
-                if not is_ending(self.pods[number])
+                if not is_terminating(self.pods[number])
             ]
-        if not surplus or any(is_ending(self.pods[number]) for number in surplus):
+        if not surplus or any(is_terminating(self.pods[number]) for number in surplus):
             return steps
         # One that does not work delays the others, unless it is the first that would.
         broken = [number for number in surplus if not self._is_available(self.pods[number])]
@@ -143,9 +141,10 @@ class _Members:
 
     def _missing_claims(self, number: int) -> list[Create]:
         return [
-            Create(CLAIMS, one)
+            Create(PERSISTENT_VOLUME_CLAIMS, one)
             for _, one in claims_of(self.item, number)
-            if self.world.get(CLAIMS, one["metadata"]["namespace"], name_of(one)) is None
+            if self.world.get(PERSISTENT_VOLUME_CLAIMS, one["metadata"]["namespace"], name_of(one))
+            is None
         ]
 
     def claim_steps(self) -> list[Step]:
@@ -154,7 +153,9 @@ class _Members:
         for number, pod in self.pods.items():
             owner = claim_owner(self.item, number, pod)
             for _, one in claims_of(self.item, number):
-                found = self.world.get(CLAIMS, one["metadata"]["namespace"], name_of(one))
+                found = self.world.get(
+                    PERSISTENT_VOLUME_CLAIMS, one["metadata"]["namespace"], name_of(one)
+                )
                 owners = found["metadata"].get("ownerReferences", []) if found else []
                 # Others than the StatefulSet and its pods can own a claim too.
                 ours = [ref for ref in owners if ref["kind"] in ("StatefulSet", "Pod")]
@@ -180,7 +181,7 @@ class _Members:
             for pod in pods
             if (ordinal_of(self.item, pod) or 0) >= first
             and revision_of(pod) != self.newest
-            and not is_ending(pod)
+            and not is_terminating(pod)
         ]
         broken = [] if self.is_ordered else [pod for pod in old if not self._is_available(pod)]
         working = [pod for pod in old if self.is_ordered or self._is_available(pod)]
@@ -190,7 +191,7 @@ class _Members:
         """Return the status. After an update, the new revision is the current one."""
         pods = self.pods.values()
         ready = [pod for pod in pods if phase_of(pod) == "Running" and is_ready(pod)]
-        staying = [revision_of(pod) for pod in pods if not is_ending(pod)]
+        staying = [revision_of(pod) for pod in pods if not is_terminating(pod)]
         replicas, wanted = len(pods), len(self.wanted)
         current, updated = staying.count(self.before), staying.count(self.newest)
         before = self.before

@@ -18,16 +18,11 @@ from decube.parts.orchestrator.controllers.plans import (
     change_of,
     without_finalizer,
 )
-from decube.parts.orchestrator.controllers.world import name_of, uid_of
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.provisioning import belongs_to
-from decube.parts.orchestrator.registry.admission.storage import (
-    CLAIM_FINALIZER,
-    CLAIMS,
-    VOLUME_FINALIZER,
-    VOLUMES,
-)
-from decube.parts.orchestrator.registry.quotas.usage import PODS
+from decube.parts.orchestrator.registry.admission.storage import CLAIM_FINALIZER, VOLUME_FINALIZER
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -35,12 +30,12 @@ if TYPE_CHECKING:
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.parts.orchestrator.registry.selection import View
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 _BOUND: Final = "Bound"
 _UNREADABLE_S: Final = 2.0
@@ -75,23 +70,25 @@ _DECODER: Final = msgspec.json.Decoder(_Pod)
 class ClaimProtection:
     """Releases deleted claims."""
 
-    kind = CLAIMS
+    kind = PERSISTENT_VOLUME_CLAIMS
     uses: tuple[ResourceKind, ...] = (PODS,)
     specs_only: tuple[ResourceKind, ...] = (PODS,)
 
-    def __init__(self, feeds: Feeds) -> None:
+    def __init__(self, feeds: WatchCaches) -> None:
         self._feeds = feeds
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:  # noqa: ARG002
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a claim, or those of a pod."""
         namespace, name = kind.identity(entry.row.key)
-        if kind is CLAIMS:
+        if kind is PERSISTENT_VOLUME_CLAIMS:
             yield namespace, name
         else:
             for claim in claims_of(entry, name):
                 yield namespace, claim
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the release of a deleted claim that no pod on a node uses."""
         if not _waits(item, CLAIM_FINALIZER):
             return Plan()
@@ -104,7 +101,7 @@ class ClaimProtection:
                 note = PlanNote("UnreadablePod", text, is_warning=True)
                 return Plan(steps, _UNREADABLE_S, [note])
 
-        async def is_free(resources: Resources) -> bool:
+        async def is_free(resources: Registry) -> bool:
             newest = Revision(await resources.revision())
             await self._feeds.of(PODS).cache.wait_until(newest)
             return not _is_used(item, world)
@@ -116,9 +113,9 @@ class ClaimProtection:
 class VolumeProtection(OwnChanges):
     """Releases deleted volumes."""
 
-    kind = VOLUMES
+    kind = PERSISTENT_VOLUMES
 
-    def plan(self, item: Object, world: World) -> Plan:  # noqa: ARG002
+    def plan(self, item: Object, world: Snapshot) -> Plan:  # noqa: ARG002
         """Return the release of a deleted volume that no claim has."""
         if not _waits(item, VOLUME_FINALIZER) or item.get("status", {}).get("phase") == _BOUND:
             return Plan()
@@ -135,7 +132,7 @@ def _record_deletion(claim: Object) -> list[Step]:
         return {**volume, "metadata": {**volume["metadata"], "annotations": annotations}}
 
     name = claim.get("spec", {}).get("volumeName")
-    return [Change(VOLUMES, "", name, record)] if name else []
+    return [Change(PERSISTENT_VOLUMES, "", name, record)] if name else []
 
 
 def _waits(item: Object, finalizer: str) -> bool:
@@ -143,7 +140,7 @@ def _waits(item: Object, finalizer: str) -> bool:
     return "deletionTimestamp" in metadata and finalizer in metadata.get("finalizers", ())
 
 
-def _is_used(claim: Object, world: World) -> bool:
+def _is_used(claim: Object, world: Snapshot) -> bool:
     """Return whether a pod on a node uses a claim. No node starts others with a deleted one."""
     return any(
         entry.view.spec.node_name

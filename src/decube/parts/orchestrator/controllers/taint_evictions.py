@@ -10,7 +10,7 @@ from decube.parts.orchestrator.scheduler.requirements import tolerates
 from decube.parts.orchestrator.scheduler.stored import Taint, Toleration
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 def stay_s(pod: Object, taints: list[dict[str, Any]]) -> float | None:

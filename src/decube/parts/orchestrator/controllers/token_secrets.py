@@ -10,17 +10,18 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.plans import Plan, Remove, change_of
-from decube.parts.orchestrator.controllers.world import place_of, uid_of
-from decube.parts.orchestrator.identity.account_tokens import ACCOUNTS, SECRETS, token_in_secret
+from decube.parts.orchestrator.identity.account_tokens import token_in_secret
+from decube.parts.orchestrator.model.kinds import SECRETS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.model.metadata import key_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
+    from decube.parts.orchestrator.controllers.world import Snapshot
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
 TYPE: Final = "kubernetes.io/service-account-token"
@@ -34,14 +35,16 @@ class TokenSecrets:
     """Creates and deletes the tokens in Secrets. `authority` is the certificate of the API's CA."""
 
     kind = SECRETS
-    uses: tuple[ResourceKind, ...] = (ACCOUNTS,)
+    uses: tuple[ResourceKind, ...] = (SERVICE_ACCOUNTS,)
     specs_only: tuple[ResourceKind, ...] = ()
 
     def __init__(self, key: TokenKey, authority: str) -> None:
         self._key = key
         self._authority = authority
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the Secret, or those of an account."""
         if kind is self.kind:
             if _is_token(entry):
@@ -52,17 +55,17 @@ class TokenSecrets:
             if _is_token(secret):
                 yield self.kind.identity(secret.row.key)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return what is missing in a Secret, or its deletion."""
         metadata = item["metadata"]
         annotations = metadata.get("annotations", {})
         if item.get("type") != TYPE or metadata.get("deletionTimestamp"):
             return Plan()
-        namespace, name = place_of(item)
-        account = world.get(ACCOUNTS, namespace, annotations.get(_NAME, ""))
+        namespace, name = key_of(item)
+        account = world.get(SERVICE_ACCOUNTS, namespace, annotations.get(_NAME, ""))
         if account is None or annotations.get(_UID, uid_of(account)) != uid_of(account):
             if world.now - datetime.fromisoformat(metadata["creationTimestamp"]) < _NEW:
-                return Plan(again_s=_AGAIN_S)
+                return Plan(requeue_after_s=_AGAIN_S)
             return Plan([Remove(SECRETS, namespace, name, uid_of(item))])
         wanted = {"ca.crt": self._authority, "namespace": namespace}
         data = {key: base64.b64encode(text.encode()).decode() for key, text in wanted.items()}

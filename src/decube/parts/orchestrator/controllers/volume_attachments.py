@@ -13,23 +13,27 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.controllers.node_taints import is_out_of_service
 from decube.parts.orchestrator.controllers.plans import Create, Plan, removal_of
 from decube.parts.orchestrator.controllers.storage_protection import claims_of
-from decube.parts.orchestrator.controllers.world import NODES, PODS, name_of
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.attachments import attachment_name, must_attach, name_in_use
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
+from decube.parts.orchestrator.model.kinds import (
+    CSI_DRIVERS,
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTACHMENTS,
+)
+from decube.parts.orchestrator.model.metadata import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
 
-ATTACHMENTS: Final = kind_of("storage.k8s.io/v1", "VolumeAttachment")
-DRIVERS: Final = kind_of("storage.k8s.io/v1", "CSIDriver")
 _SILENCE_S_MAX: Final = 360.0
 _SHARED: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
@@ -37,46 +41,50 @@ _SHARED: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 class VolumeAttachments:
     """Creates and deletes the VolumeAttachments of persistent volumes."""
 
-    kind = VOLUMES
-    uses = (ATTACHMENTS, CLAIMS, DRIVERS, NODES, PODS)
+    kind = PERSISTENT_VOLUMES
+    uses = (VOLUME_ATTACHMENTS, PERSISTENT_VOLUME_CLAIMS, CSI_DRIVERS, NODES, PODS)
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return the volumes of CSI drivers for which a change can matter."""
         namespace, name = kind.identity(entry.row.key)
-        if kind is VOLUMES:
+        if kind is PERSISTENT_VOLUMES:
             names = {name}
-        elif kind is ATTACHMENTS:
+        elif kind is VOLUME_ATTACHMENTS:
             names = {_volume_of(world.read(kind, entry))}
-        elif kind is CLAIMS:
+        elif kind is PERSISTENT_VOLUME_CLAIMS:
             names = {_bound_to(world, namespace, name)}
         elif kind is PODS:
             claims = claims_of(entry, name) if entry.view.spec.node_name else ()
             names = {_bound_to(world, namespace, claim) for claim in claims}
         elif kind is NODES:
-            names = {_volume_of(one) for one in _naming(world, ATTACHMENTS, name)}
+            names = {_volume_of(one) for one in _naming(world, VOLUME_ATTACHMENTS, name)}
         else:
-            names = {name_of(one) for one in _naming(world, VOLUMES, name)}
+            names = {name_of(one) for one in _naming(world, PERSISTENT_VOLUMES, name)}
         return [("", one) for one in names if one]
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the attachments that are missing, and those that are not needed any more."""
         source = item["spec"].get("csi")
         if source is None:
             return Plan()
         wanted: set[str] = set()
-        if must_attach(world.get(DRIVERS, "", source["driver"])):
+        if must_attach(world.get(CSI_DRIVERS, "", source["driver"])):
             wanted = _nodes_with_pods(item, world)
         plan, name = Plan(), name_of(item)
-        present = [one for one in _naming(world, ATTACHMENTS, name) if _volume_of(one) == name]
+        present = [
+            one for one in _naming(world, VOLUME_ATTACHMENTS, name) if _volume_of(one) == name
+        ]
         for one in present:
             if one["spec"]["nodeName"] in wanted or one["metadata"].get("deletionTimestamp"):
                 continue
-            again_s = _left_s(source, world.get(NODES, "", one["spec"]["nodeName"]), world)
-            if again_s is None:
+            requeue_after_s = _left_s(source, world.get(NODES, "", one["spec"]["nodeName"]), world)
+            if requeue_after_s is None:
                 plan.steps.append(removal_of(one))
             else:
-                plan.again_s = min(again_s, plan.again_s or again_s)
+                plan.requeue_after_s = min(requeue_after_s, plan.requeue_after_s or requeue_after_s)
         missing = sorted(wanted - {one["spec"]["nodeName"] for one in present})
         if _SHARED.isdisjoint(item["spec"].get("accessModes", ())):
             # Two nodes would destroy the data.
@@ -92,10 +100,12 @@ def _attachment(volume: Object, node: str) -> Create:
         "nodeName": node,
         "source": {"persistentVolumeName": name_of(volume)},
     }
-    return Create(ATTACHMENTS, {"metadata": {"name": attachment_name(source, node)}, "spec": spec})
+    return Create(
+        VOLUME_ATTACHMENTS, {"metadata": {"name": attachment_name(source, node)}, "spec": spec}
+    )
 
 
-def _nodes_with_pods(volume: Object, world: World) -> set[str]:
+def _nodes_with_pods(volume: Object, world: Snapshot) -> set[str]:
     """Return the nodes with pods that use a volume, and have not ended."""
     reference = volume["spec"].get("claimRef", {})
     namespace, claim = reference.get("namespace", ""), reference.get("name", "")
@@ -108,7 +118,7 @@ def _nodes_with_pods(volume: Object, world: World) -> set[str]:
     }
 
 
-def _left_s(source: Object, node: Object | None, world: World) -> float | None:
+def _left_s(source: Object, node: Object | None, world: Snapshot) -> float | None:
     """Return how long a node may still keep a volume that it has mounted, None if it has not."""
     if node is None:
         return None
@@ -117,7 +127,7 @@ def _left_s(source: Object, node: Object | None, world: World) -> float | None:
         return None
     if is_out_of_service(node):
         return None
-    ready = conditions.find(status.get("conditions"), "Ready")
+    ready = conditions.find_condition(status.get("conditions"), "Ready")
     if not ready or ready["status"] == "True":
         return _SILENCE_S_MAX
     since = datetime.fromisoformat(ready["lastTransitionTime"])
@@ -125,9 +135,9 @@ def _left_s(source: Object, node: Object | None, world: World) -> float | None:
     return left_s if left_s > 0 else None
 
 
-def _bound_to(world: World, namespace: str, claim: str) -> str:
+def _bound_to(world: Snapshot, namespace: str, claim: str) -> str:
     """Return the volume of a claim, "" if it has none."""
-    found = world.get(CLAIMS, namespace, claim)
+    found = world.get(PERSISTENT_VOLUME_CLAIMS, namespace, claim)
     name: str = "" if found is None else found["spec"].get("volumeName", "")
     return name
 
@@ -137,7 +147,7 @@ def _volume_of(attachment: Object) -> str:
     return name
 
 
-def _naming(world: World, kind: ResourceKind, name: str) -> Iterable[Any]:
+def _naming(world: Snapshot, kind: ResourceKind, name: str) -> Iterable[Any]:
     """Yield the objects of a kind that contain a name."""
     text = f'"{name}"'.encode()
     for entry in world.entries(kind):

@@ -24,28 +24,30 @@ from decube.parts.orchestrator.controllers.volume_matching import (
     is_reserved_for,
     mismatch,
 )
-from decube.parts.orchestrator.controllers.world import name_of, uid_of
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    STORAGE_CLASSES,
+)
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.provisioning import (
     MADE_BY,
     SELECTED_NODE,
     WANTED_FROM,
     class_of,
 )
-from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.running import Place
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
-CLASSES: Final = kind_of("storage.k8s.io/v1", "StorageClass")
 _COMPLETED: Final = "pv.kubernetes.io/bind-completed"
 _BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
 _PROVISIONERS: Final = (
@@ -59,24 +61,26 @@ _LOST: Final = "Data on the volume is lost!"
 class ClaimBinding:
     """Binds claims."""
 
-    kind = CLAIMS
-    uses: tuple[ResourceKind, ...] = (VOLUMES, CLASSES)
+    kind = PERSISTENT_VOLUME_CLAIMS
+    uses: tuple[ResourceKind, ...] = (PERSISTENT_VOLUMES, STORAGE_CLASSES)
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a claim, or those that a changed volume or class may concern."""
-        if kind is CLAIMS:
+        if kind is PERSISTENT_VOLUME_CLAIMS:
             yield kind.identity(entry.row.key)
             return
         name = f'"{kind.identity(entry.row.key)[1]}"'.encode()
-        for claim in world.entries(CLAIMS):
+        for claim in world.entries(PERSISTENT_VOLUME_CLAIMS):
             if b'"phase":"Bound"' not in claim.row.value or name in claim.row.value:
-                yield CLAIMS.identity(claim.row.key)
+                yield PERSISTENT_VOLUME_CLAIMS.identity(claim.row.key)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the next step of a binding."""
         name = item["spec"].get("volumeName", "")
-        volume = world.get(VOLUMES, "", name) if name else None
+        volume = world.get(PERSISTENT_VOLUMES, "", name) if name else None
         if _COMPLETED in item["metadata"].get("annotations", {}):
             return _keep_bound(item, volume)
         if not name:
@@ -92,12 +96,12 @@ class ClaimBinding:
         return _bind(item, volume)
 
 
-def _find(claim: Object, world: World) -> Plan:
+def _find(claim: Object, world: Snapshot) -> Plan:
     """Bind a claim to any volume, or say what it waits for."""
-    found = world.get(CLASSES, "", class_of(claim)) if class_of(claim) else None
+    found = world.get(STORAGE_CLASSES, "", class_of(claim)) if class_of(claim) else None
     annotations = claim["metadata"].get("annotations", {})
     is_delayed = found is not None and found.get("volumeBindingMode") == "WaitForFirstConsumer"
-    volume = find_volume(claim, world.all(VOLUMES), is_delayed=is_delayed)
+    volume = find_volume(claim, world.all(PERSISTENT_VOLUMES), is_delayed=is_delayed)
     if volume is not None:
         return _bind(claim, volume)
     if is_delayed and SELECTED_NODE not in annotations:
@@ -198,28 +202,30 @@ def _annotated(item: Object, added: dict[str, str]) -> Object:
 class VolumePhases:
     """Keeps the phases of volumes, and releases those whose claims are gone."""
 
-    kind = VOLUMES
-    uses: tuple[ResourceKind, ...] = (CLAIMS,)
+    kind = PERSISTENT_VOLUMES
+    uses: tuple[ResourceKind, ...] = (PERSISTENT_VOLUME_CLAIMS,)
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def concerns(self, kind: ResourceKind, entry: Entry[View], world: World) -> Iterable[Place]:
+    def concerns(
+        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+    ) -> Iterable[ObjectKey]:
         """Return a volume, or those that refer to a claim."""
         place = kind.identity(entry.row.key)
-        if kind is VOLUMES:
+        if kind is PERSISTENT_VOLUMES:
             yield place
             return
         name = f'"{place[1]}"'.encode()
-        for volume in world.entries(VOLUMES):
+        for volume in world.entries(PERSISTENT_VOLUMES):
             if name in volume.row.value:
-                yield VOLUMES.identity(volume.row.key)
+                yield PERSISTENT_VOLUMES.identity(volume.row.key)
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new phase, or the release of a volume that its claim does not use."""
         reference = item["spec"].get("claimRef", {})
         uid = reference.get("uid")
         if not uid:
             return _phase(item, "Available", world)
-        claim = world.get(CLAIMS, reference["namespace"], reference["name"])
+        claim = world.get(PERSISTENT_VOLUME_CLAIMS, reference["namespace"], reference["name"])
         if claim is None or uid_of(claim) != uid:
             return _released(item, reference, world)
         chosen = claim["spec"].get("volumeName", "")
@@ -234,14 +240,14 @@ class VolumePhases:
         return Plan([change_of(item, _unbound)])
 
 
-def _phase(volume: Object, phase: str, world: World) -> Plan:
+def _phase(volume: Object, phase: str, world: Snapshot) -> Plan:
     if volume["status"].get("phase") == phase:
         return Plan()
     status: dict[str, object] = {"phase": phase, "lastPhaseTransitionTime": world.timestamp}
     return Plan([status_change(volume, status)])
 
 
-def _released(volume: Object, reference: dict[str, Any], world: World) -> Plan:
+def _released(volume: Object, reference: dict[str, Any], world: Snapshot) -> Plan:
     """Release a volume, when the store does not have its claim either."""
     if volume["status"].get("phase") in ("Released", "Failed"):
         return Plan()
@@ -255,10 +261,12 @@ def _released(volume: Object, reference: dict[str, Any], world: World) -> Plan:
         status |= {"phase": "Failed", "message": text}
         notes = [PlanNote(f"VolumeFailed{policy}", text, is_warning=True)]
 
-    async def is_gone(resources: Resources) -> bool:
+    async def is_gone(resources: Registry) -> bool:
         try:
-            found = await resources.get(CLAIMS, reference["namespace"], reference["name"])
-        except Refused as error:
+            found = await resources.get(
+                PERSISTENT_VOLUME_CLAIMS, reference["namespace"], reference["name"]
+            )
+        except StatusError as error:
             return error.reason == "NotFound"
         return uid_of(found) != str(reference["uid"])
 

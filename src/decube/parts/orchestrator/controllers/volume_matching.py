@@ -11,7 +11,7 @@ from decube.parts.orchestrator.model.quantities import parse_quantity
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 def is_reserved_for(volume: Object, claim: Object) -> bool:

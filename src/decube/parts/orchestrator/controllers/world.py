@@ -6,12 +6,17 @@ copies.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from decube.kit.errors import Corrupt
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.outlines import outline
-from decube.parts.orchestrator.model.kinds import Object, kind_of
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import (
+    Object,
+    key_of,
+    name_of,
+)
 from decube.parts.orchestrator.registry.rows import decode
 from decube.parts.orchestrator.registry.unreadable import describe
 
@@ -26,8 +31,6 @@ if TYPE_CHECKING:
 
 Outlines: TypeAlias = dict[bytes, tuple[int, Object]]
 """The outlines of pods, with their revisions, by the keys of the pods."""
-PODS: Final = kind_of("v1", "Pod")
-NODES: Final = kind_of("v1", "Node")
 
 
 class Objects(Protocol):
@@ -51,7 +54,7 @@ class Objects(Protocol):
         ...
 
 
-class World:
+class Snapshot:
     """The objects at one moment.
 
     `refusal` says why the last plan for the same object could not be carried out. `decoded` counts
@@ -146,7 +149,7 @@ class World:
     def pods_on(self, node: str) -> list[Object]:
         """Return the pods of a node, by namespace and name."""
         found = [self.read(PODS, entry) for entry in self._objects(PODS).select("node", node)]
-        return sorted(found, key=place_of)
+        return sorted(found, key=key_of)
 
     def entries(self, kind: ResourceKind) -> Iterator[Entry[View]]:
         """Return all objects of a kind without reading them."""
@@ -160,32 +163,3 @@ class World:
         """Return the object of an entry."""
         self.decoded += 1
         return decode(kind, entry.row.value, entry.row.mod_revision)
-
-
-def name_of(item: Object) -> str:
-    """Return an object's name."""
-    name: str = item["metadata"]["name"]
-    return name
-
-
-def uid_of(item: Object) -> str:
-    """Return the id of an object."""
-    uid: str = item["metadata"]["uid"]
-    return uid
-
-
-def place_of(item: Object) -> tuple[str, str]:
-    """Return the namespace and name of an object."""
-    return item["metadata"].get("namespace", ""), item["metadata"]["name"]
-
-
-def owner_reference(owner: Object) -> dict[str, Any]:
-    """Return the reference by which an object belongs to its controller."""
-    return {
-        "apiVersion": owner["apiVersion"],
-        "kind": owner["kind"],
-        "name": owner["metadata"]["name"],
-        "uid": owner["metadata"]["uid"],
-        "controller": True,
-        "blockOwnerDeletion": True,
-    }

@@ -18,7 +18,7 @@ import msgspec
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, read_jwt, refused
 from decube.access.users import User, groups_of_user
 from decube.parts.orchestrator.identity.token_key import ISSUER
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import SECRETS, SERVICE_ACCOUNTS, kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,11 +27,10 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.identity.revocations import Revocations
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
-ACCOUNTS: Final = kind_of("v1", "ServiceAccount")
-SECRETS: Final = kind_of("v1", "Secret")
 BINDABLE: Final = {
     "pod": kind_of("v1", "Pod"),
     "secret": SECRETS,
@@ -67,7 +66,9 @@ _DECODER: Final = msgspec.json.Decoder(_Stored)
 class AccountTokens:
     """Checks tokens. Their signatures are checked once."""
 
-    def __init__(self, key: TokenKey, known: Known, revocations: Revocations, clock: Clock) -> None:
+    def __init__(
+        self, key: TokenKey, known: Listers, revocations: Revocations, clock: Clock
+    ) -> None:
         self._revocations = revocations
         self.key = key
         self._known = known
@@ -109,7 +110,7 @@ class AccountTokens:
         """Return the user, if everything to which the token is bound still exists."""
         about = claims["kubernetes.io"]
         namespace, account = about["namespace"], about["serviceaccount"]
-        await self._check(ACCOUNTS, namespace, account, claims["iat"])
+        await self._check(SERVICE_ACCOUNTS, namespace, account, claims["iat"])
         extra = {"credential-id": f"JTI={claims['jti']}"}
         for name, kind in BINDABLE.items():
             if (bound := about.get(name)) is None:
@@ -144,7 +145,7 @@ class AccountTokens:
         await self._check(SECRETS, namespace, metadata, issued_s)
         uid = claims[f"{_OLD}service-account.uid"]
         account = {"name": claims[f"{_OLD}service-account.name"], "uid": uid}
-        await self._check(ACCOUNTS, namespace, account, issued_s)
+        await self._check(SERVICE_ACCOUNTS, namespace, account, issued_s)
         groups = groups_of_account(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 

@@ -17,18 +17,16 @@ import msgspec
 
 from decube.access.users import User
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import NODES, SECRETS
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.known import Known
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.service import Registry
 
-_SECRETS: Final = kind_of("v1", "Secret")
-_NODES: Final = kind_of("v1", "Node")
 _NAMESPACE: Final = "kube-system"
 _START: Final = "node-token-"
 _TYPE: Final = "decube.io/node-token"
@@ -46,7 +44,7 @@ class _StoredToken(msgspec.Struct):
 class JoinTokens:
     """Creates and checks tokens."""
 
-    def __init__(self, resources: Resources, known: Known, clock: Clock, digest: str) -> None:
+    def __init__(self, resources: Registry, known: Listers, clock: Clock, digest: str) -> None:
         self._resources = resources
         self._known = known
         self._clock = clock
@@ -65,36 +63,36 @@ class JoinTokens:
                 name: base64.b64encode(text.encode()).decode() for name, text in texts.items()
             },
         }
-        await self._resources.create(_SECRETS, item, WriteOptions())
+        await self._resources.create(SECRETS, item, WriteOptions())
         return {"token": f"{token_id}.{secret}.{self._digest}", "expires": ends, "node": node}
 
     async def check(self, token: str, node: str, *, is_rejoining: bool = False) -> None:
-        """Refuse a token that is not valid for a new node of this name. Raises `Refused`.
+        """Refuse a token that is not valid for a new node of this name. Raises `StatusError`.
 
         The name may be in use only if the machine has proved to be that node.
         """
         token_id, _, rest = token.partition(".")
         secret, _, _ = rest.partition(".")
-        found = await self._known.get(_SECRETS, _NAMESPACE, f"{_START}{token_id}")
+        found = await self._known.get(SECRETS, _NAMESPACE, f"{_START}{token_id}")
         stored = None if found is None else _read(found)
         if stored is None or not hmac.compare_digest(stored.hash.encode(), _hash(secret).encode()):
-            raise Refused("Unauthorized", "the token is not valid")
+            raise StatusError("Unauthorized", "the token is not valid")
         if stored.expires <= self._clock.now():
             text = "the token has expired: create another with `decube nodes token create`"
-            raise Refused("Unauthorized", text)
+            raise StatusError("Unauthorized", text)
         if stored.node not in ("", node):
-            raise Refused("Forbidden", f'the token is only for a node named "{stored.node}"')
-        if not is_rejoining and await self._known.get(_NODES, "", node) is not None:
+            raise StatusError("Forbidden", f'the token is only for a node named "{stored.node}"')
+        if not is_rejoining and await self._known.get(NODES, "", node) is not None:
             text = f'node "{node}" exists: delete it first, or give this machine another name'
-            raise Refused("AlreadyExists", text)
+            raise StatusError("AlreadyExists", text)
 
     async def _remove_expired(self) -> None:
-        for item in await self._known.all(_SECRETS, _NAMESPACE):
+        for item in await self._known.all(SECRETS, _NAMESPACE):
             stored = _read(item)
             if stored is not None and stored.expires <= self._clock.now():
                 options = DeleteOptions(preconditions={"uid": item["metadata"]["uid"]})
                 name = item["metadata"]["name"]
-                await self._resources.delete(_SECRETS, _NAMESPACE, name, options)
+                await self._resources.delete(SECRETS, _NAMESPACE, name, options)
 
 
 def is_join_token(secret: Object) -> bool:

@@ -1,52 +1,53 @@
-"""The conditions in the status of an object."""
+"""Reads and updates `status.conditions`, for the condition types of all kinds."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.api import PodCondition
 
-Condition = dict[str, Any]
-_SAID: Final = ("status", "reason", "message")
-
-
-def find(conditions: Iterable[Condition] | None, kind: str) -> Condition:
-    """Return the condition of a type, {} if there is none."""
-    for one in conditions or ():
-        if one["type"] == kind:
-            return one
-    return {}
+ConditionT = TypeVar("ConditionT", bound=Mapping[str, Any])
+_COMPARED_FIELDS: Final = ("status", "reason", "message")
 
 
-def readiness(item: Object) -> str:
-    """Return whether a node is ready: True, False or Unknown; "" if it never said so."""
-    found: str = find(item.get("status", {}).get("conditions"), "Ready").get("status", "")
-    return found
+def find_condition(conditions: Iterable[ConditionT] | None, condition_type: str) -> ConditionT:
+    """Return the condition of a type, or {}. Like `meta.FindStatusCondition`."""
+    for condition in conditions or ():
+        if condition["type"] == condition_type:
+            return condition
+    return cast(ConditionT, {})
 
 
-def without(conditions: Iterable[Condition], kind: str) -> list[Condition]:
-    """Return the conditions of other types."""
-    return [one for one in conditions if one["type"] != kind]
+def is_condition_true(conditions: Iterable[Mapping[str, Any]] | None, condition_type: str) -> bool:
+    """Return whether a condition has the status "True", like `meta.IsStatusConditionTrue`."""
+    return find_condition(conditions, condition_type).get("status") == "True"
 
 
-def with_condition(conditions: list[Condition] | None, new: Condition) -> list[Condition]:
-    """Return the conditions with a new one, or unchanged if it says the same as the present one.
+def without_condition(conditions: Iterable[ConditionT], condition_type: str) -> list[ConditionT]:
+    """Return the conditions of all other types, like `meta.RemoveStatusCondition`."""
+    return [condition for condition in conditions if condition["type"] != condition_type]
 
-    The time of the last transition stays while the status does.
+
+def with_condition(conditions: list[ConditionT] | None, new: ConditionT) -> list[ConditionT]:
+    """Return the conditions with one added or replaced, like `meta.SetStatusCondition`.
+
+    `lastTransitionTime` changes only with the status. If status, reason and message are the same,
+    the list is returned unchanged.
     """
-    now = find(conditions, new["type"])
-    if now and all(now.get(name) == new.get(name) for name in _SAID):
-        return conditions or []
-    if now.get("status") == new["status"] and "lastTransitionTime" in now:
-        new = {**new, "lastTransitionTime": now["lastTransitionTime"]}
-    if not now:
+    current = find_condition(conditions, new["type"])
+    if not current:
         return [*(conditions or ()), new]
-    return [new if one is now else one for one in conditions or ()]
+    if all(current.get(name) == new.get(name) for name in _COMPARED_FIELDS):
+        return conditions or []
+    if current.get("status") == new["status"] and "lastTransitionTime" in current:
+        new = cast(ConditionT, {**new, "lastTransitionTime": current["lastTransitionTime"]})
+    return [new if condition is current else condition for condition in conditions or ()]
 
 
-def pod_condition(new: Condition, now: str) -> Condition:
-    """Return a condition with the times that those of pods have."""
+def pod_condition(new: PodCondition, now: str) -> PodCondition:
+    """Return a pod condition with its two timestamps set as the kubelet sets them."""
     return {**new, "lastProbeTime": None, "lastTransitionTime": now}

@@ -8,7 +8,7 @@ from decube.kit.document_limits import abridged
 
 if TYPE_CHECKING:
     from decube.access.permissions import Attributes
-    from decube.parts.orchestrator.model.field_errors import Causes
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
 Reason = Literal[
@@ -49,7 +49,7 @@ CODES: Final[dict[Reason, int]] = {
 }
 
 
-class Refused(Exception):
+class StatusError(Exception):
     """A request that changes nothing. `details` and `metadata` are those of the `Status`."""
 
     def __init__(self, reason: Reason, message: str, **details: Any) -> None:  # noqa: ANN401
@@ -82,42 +82,42 @@ def _about(kind: ResourceKind, name: str) -> dict[str, str]:
     return {"name": name, "group": kind.group, "kind": kind.resource}
 
 
-def not_found(kind: ResourceKind, name: str) -> Refused:
+def not_found(kind: ResourceKind, name: str) -> StatusError:
     """Return the refusal for an object that does not exist."""
-    return Refused("NotFound", f'{kind.title} "{name}" not found', **_about(kind, name))
+    return StatusError("NotFound", f'{kind.title} "{name}" not found', **_about(kind, name))
 
 
-def already_exists(kind: ResourceKind, name: str) -> Refused:
+def already_exists(kind: ResourceKind, name: str) -> StatusError:
     """Return the refusal for a name that is in use."""
     text = f'{kind.title} "{name}" already exists'
-    return Refused("AlreadyExists", text, **_about(kind, name))
+    return StatusError("AlreadyExists", text, **_about(kind, name))
 
 
-def no_name_left(kind: ResourceKind, name: str) -> Refused:
+def no_name_left(kind: ResourceKind, name: str) -> StatusError:
     """Return the refusal if all generated names are in use."""
     text = (
         f'{kind.title} "{name}" already exists, the server was not able to generate a unique name '
         "for the object"
     )
-    return Refused("AlreadyExists", text, **_about(kind, name), retryAfterSeconds=1)
+    return StatusError("AlreadyExists", text, **_about(kind, name), retryAfterSeconds=1)
 
 
-def conflict(kind: ResourceKind, name: str, reason: str = "") -> Refused:
+def conflict(kind: ResourceKind, name: str, reason: str = "") -> StatusError:
     """Return the refusal for a change of an old version."""
     reason = reason or (
         "the object has been modified; please apply your changes to the latest version and try"
         " again"
     )
     text = f'Operation cannot be fulfilled on {kind.title} "{name}": {reason}'
-    return Refused("Conflict", text, **_about(kind, name))
+    return StatusError("Conflict", text, **_about(kind, name))
 
 
-def apply_conflict(message: str, causes: list[dict[str, Any]]) -> Refused:
+def apply_conflict(message: str, causes: list[dict[str, Any]]) -> StatusError:
     """Return the refusal to apply fields that have other managers."""
-    return Refused("Conflict", message, causes=causes)
+    return StatusError("Conflict", message, causes=causes)
 
 
-def invalid(kind: ResourceKind, name: str, causes: Causes) -> Refused:
+def invalid(kind: ResourceKind, name: str, causes: FieldErrors) -> StatusError:
     """Return the refusal for an object that breaks rules."""
     title = f"{kind.kind}.{kind.group}" if kind.group else kind.kind
     found = [
@@ -125,15 +125,15 @@ def invalid(kind: ResourceKind, name: str, causes: Causes) -> Refused:
         for cause in causes.reported()
     ]
     about = {**_about(kind, name), "kind": kind.kind}
-    return Refused(
+    return StatusError(
         "Invalid", f'{title} "{abridged(name)}" is invalid: {causes}', **about, causes=found
     )
 
 
-def forbidden(kind: ResourceKind, name: str, reason: str) -> Refused:
+def forbidden(kind: ResourceKind, name: str, reason: str) -> StatusError:
     """Return the refusal by a rule that is not about the object alone."""
     named = f'{kind.title} "{name}"' if name else kind.title
-    return Refused("Forbidden", f"{named} is forbidden: {reason}", **_about(kind, name))
+    return StatusError("Forbidden", f"{named} is forbidden: {reason}", **_about(kind, name))
 
 
 def denial(user: str, action: Attributes) -> str:
@@ -146,12 +146,12 @@ def denial(user: str, action: Attributes) -> str:
     )
 
 
-def bad_request(message: str) -> Refused:
+def bad_request(message: str) -> StatusError:
     """Return the refusal for a request that cannot be understood."""
-    return Refused("BadRequest", message)
+    return StatusError("BadRequest", message)
 
 
-def internal_error(message: str) -> Refused:
+def internal_error(message: str) -> StatusError:
     """Return the refusal for something that the client cannot change."""
     text = f"Internal error occurred: {message}"
-    return Refused("InternalError", text, causes=[{"message": message}])
+    return StatusError("InternalError", text, causes=[{"message": message}])

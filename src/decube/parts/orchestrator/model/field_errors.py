@@ -25,7 +25,7 @@ _CHARACTERS_MAX: Final = 256 * 1024
 _MESSAGE_CHARACTERS_MAX: Final = 16 * 1024
 
 
-class Cause(msgspec.Struct, frozen=True):
+class FieldError(msgspec.Struct, frozen=True):
     """One reason, as it is in `details.causes` of an answer."""
 
     reason: str
@@ -36,10 +36,12 @@ class Cause(msgspec.Struct, frozen=True):
         return f"{self.field}: {self.message}"
 
 
-_OMITTED_CAUSE: Final = Cause("FieldValueTooMany", "Too many: further errors are omitted", "<nil>")
+_OMITTED_CAUSE: Final = FieldError(
+    "FieldValueTooMany", "Too many: further errors are omitted", "<nil>"
+)
 
 
-class Causes(list[Cause]):
+class FieldErrors(list[FieldError]):
     """Collects reasons.
 
     Each item of a long list can be invalid, and each message can quote the whole list. So beyond
@@ -48,7 +50,7 @@ class Causes(list[Cause]):
 
     _characters = 0
 
-    def reported(self) -> list[Cause]:
+    def reported(self) -> list[FieldError]:
         """Return the reasons that a response has."""
         found = [cause for cause in self[:_CAUSES_MAX] if cause is not _OMITTED_CAUSE]
         return found if len(found) == len(self) else [*found, _OMITTED_CAUSE]
@@ -107,7 +109,9 @@ class Causes(list[Cause]):
             self.append(_OMITTED_CAUSE)
         else:
             self._characters += len(message)
-            self.append(Cause(reason, abridged(message, _MESSAGE_CHARACTERS_MAX), abridged(field)))
+            self.append(
+                FieldError(reason, abridged(message, _MESSAGE_CHARACTERS_MAX), abridged(field))
+            )
 
     def _shown(self, value: object) -> str:
         return "" if self._is_full else shown(value)

@@ -5,19 +5,22 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from functools import cache
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Generic
 
 import msgspec
+from typing_extensions import TypeVar
 
 from decube.parts.orchestrator.model import schema
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
+    from decube.parts.orchestrator.model import api
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.custom.types import CustomType
 
-Object = dict[str, Any]
-"""An object as in JSON."""
+ObjectT_co = TypeVar("ObjectT_co", covariant=True, default=Any)
+"""The type of a kind's objects. A bare `ResourceKind` is any kind, also a custom one."""
 _ROOT: Final = "/decube/kubernetes/"
 # Pods are shared with the flat API. The newest version of a kind says how it is stored.
 _OTHER_ROOTS: Final = {
@@ -37,7 +40,7 @@ class Subresource:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class ResourceKind:
+class ResourceKind(Generic[ObjectT_co]):
     """One kind in one version of its group. `resource` is its name in URLs, in the plural.
 
     A kind that users defined has a `custom` type, all others have theirs in the schema.
@@ -79,7 +82,7 @@ class ResourceKind:
         scope = f"{namespace}/" if self.is_namespaced else ""
         return f"{self.root}{scope}{name}".encode()
 
-    def identity(self, key: bytes) -> tuple[str, str]:
+    def identity(self, key: bytes) -> ObjectKey:
         """Return the namespace and name in a key."""
         path = key[len(self.root) :].decode(errors="replace")
         if not self.is_namespaced:
@@ -185,3 +188,106 @@ def kind_of(api_version: str, kind: str) -> ResourceKind:
         if (found.api_version, found.kind) == (api_version, kind):
             return found
     raise KeyError(f"{api_version} {kind}")
+
+
+API_SERVICES: Final[ResourceKind[api.APIService]] = kind_of(
+    "apiregistration.k8s.io/v1", "APIService"
+)
+CERTIFICATE_SIGNING_REQUESTS: Final[ResourceKind[api.CertificateSigningRequest]] = kind_of(
+    "certificates.k8s.io/v1", "CertificateSigningRequest"
+)
+CLUSTER_ROLES: Final[ResourceKind[api.ClusterRole]] = kind_of(
+    "rbac.authorization.k8s.io/v1", "ClusterRole"
+)
+CLUSTER_ROLE_BINDINGS: Final[ResourceKind[api.ClusterRoleBinding]] = kind_of(
+    "rbac.authorization.k8s.io/v1", "ClusterRoleBinding"
+)
+CONFIG_MAPS: Final[ResourceKind[api.ConfigMap]] = kind_of("v1", "ConfigMap")
+CONTROLLER_REVISIONS: Final[ResourceKind[api.ControllerRevision]] = kind_of(
+    "apps/v1", "ControllerRevision"
+)
+CRON_JOBS: Final[ResourceKind[api.CronJob]] = kind_of("batch/v1", "CronJob")
+CSI_DRIVERS: Final[ResourceKind[api.CSIDriver]] = kind_of("storage.k8s.io/v1", "CSIDriver")
+CSI_NODES: Final[ResourceKind[api.CSINode]] = kind_of("storage.k8s.io/v1", "CSINode")
+CSI_STORAGE_CAPACITIES: Final[ResourceKind[api.CSIStorageCapacity]] = kind_of(
+    "storage.k8s.io/v1", "CSIStorageCapacity"
+)
+CUSTOM_RESOURCE_DEFINITIONS: Final[ResourceKind[api.CustomResourceDefinition]] = kind_of(
+    "apiextensions.k8s.io/v1", "CustomResourceDefinition"
+)
+DAEMON_SETS: Final[ResourceKind[api.DaemonSet]] = kind_of("apps/v1", "DaemonSet")
+DEPLOYMENTS: Final[ResourceKind[api.Deployment]] = kind_of("apps/v1", "Deployment")
+ENDPOINTS: Final[ResourceKind[api.Endpoints]] = kind_of("v1", "Endpoints")
+ENDPOINT_SLICES: Final[ResourceKind[api.EndpointSlice]] = kind_of(
+    "discovery.k8s.io/v1", "EndpointSlice"
+)
+EVENTS: Final[ResourceKind[api.Event]] = kind_of("v1", "Event")
+HORIZONTAL_POD_AUTOSCALERS: Final[ResourceKind[api.HorizontalPodAutoscaler]] = kind_of(
+    "autoscaling/v2", "HorizontalPodAutoscaler"
+)
+INGRESSES: Final[ResourceKind[api.Ingress]] = kind_of("networking.k8s.io/v1", "Ingress")
+INGRESS_CLASSES: Final[ResourceKind[api.IngressClass]] = kind_of(
+    "networking.k8s.io/v1", "IngressClass"
+)
+IP_ADDRESSES: Final[ResourceKind[api.IPAddress]] = kind_of("networking.k8s.io/v1", "IPAddress")
+JOBS: Final[ResourceKind[api.Job]] = kind_of("batch/v1", "Job")
+LEASES: Final[ResourceKind[api.Lease]] = kind_of("coordination.k8s.io/v1", "Lease")
+LIMIT_RANGES: Final[ResourceKind[api.LimitRange]] = kind_of("v1", "LimitRange")
+MUTATING_ADMISSION_POLICIES: Final[ResourceKind[api.MutatingAdmissionPolicy]] = kind_of(
+    "admissionregistration.k8s.io/v1", "MutatingAdmissionPolicy"
+)
+MUTATING_ADMISSION_POLICY_BINDINGS: Final[ResourceKind[api.MutatingAdmissionPolicyBinding]] = (
+    kind_of("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicyBinding")
+)
+MUTATING_WEBHOOK_CONFIGURATIONS: Final[ResourceKind[api.MutatingWebhookConfiguration]] = kind_of(
+    "admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration"
+)
+NAMESPACES: Final[ResourceKind[api.Namespace]] = kind_of("v1", "Namespace")
+NETWORK_POLICIES: Final[ResourceKind[api.NetworkPolicy]] = kind_of(
+    "networking.k8s.io/v1", "NetworkPolicy"
+)
+NODES: Final[ResourceKind[api.Node]] = kind_of("v1", "Node")
+PERSISTENT_VOLUMES: Final[ResourceKind[api.PersistentVolume]] = kind_of("v1", "PersistentVolume")
+PERSISTENT_VOLUME_CLAIMS: Final[ResourceKind[api.PersistentVolumeClaim]] = kind_of(
+    "v1", "PersistentVolumeClaim"
+)
+PODS: Final[ResourceKind[api.Pod]] = kind_of("v1", "Pod")
+POD_DISRUPTION_BUDGETS: Final[ResourceKind[api.PodDisruptionBudget]] = kind_of(
+    "policy/v1", "PodDisruptionBudget"
+)
+PRIORITY_CLASSES: Final[ResourceKind[api.PriorityClass]] = kind_of(
+    "scheduling.k8s.io/v1", "PriorityClass"
+)
+REPLICATION_CONTROLLERS: Final[ResourceKind[api.ReplicationController]] = kind_of(
+    "v1", "ReplicationController"
+)
+REPLICA_SETS: Final[ResourceKind[api.ReplicaSet]] = kind_of("apps/v1", "ReplicaSet")
+RESOURCE_QUOTAS: Final[ResourceKind[api.ResourceQuota]] = kind_of("v1", "ResourceQuota")
+ROLES: Final[ResourceKind[api.Role]] = kind_of("rbac.authorization.k8s.io/v1", "Role")
+ROLE_BINDINGS: Final[ResourceKind[api.RoleBinding]] = kind_of(
+    "rbac.authorization.k8s.io/v1", "RoleBinding"
+)
+RUNTIME_CLASSES: Final[ResourceKind[api.RuntimeClass]] = kind_of("node.k8s.io/v1", "RuntimeClass")
+SECRETS: Final[ResourceKind[api.Secret]] = kind_of("v1", "Secret")
+SERVICES: Final[ResourceKind[api.Service]] = kind_of("v1", "Service")
+SERVICE_ACCOUNTS: Final[ResourceKind[api.ServiceAccount]] = kind_of("v1", "ServiceAccount")
+SERVICE_CIDRS: Final[ResourceKind[api.ServiceCIDR]] = kind_of("networking.k8s.io/v1", "ServiceCIDR")
+STATEFUL_SETS: Final[ResourceKind[api.StatefulSet]] = kind_of("apps/v1", "StatefulSet")
+STORAGE_CLASSES: Final[ResourceKind[api.StorageClass]] = kind_of(
+    "storage.k8s.io/v1", "StorageClass"
+)
+VALIDATING_ADMISSION_POLICIES: Final[ResourceKind[api.ValidatingAdmissionPolicy]] = kind_of(
+    "admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy"
+)
+VALIDATING_ADMISSION_POLICY_BINDINGS: Final[ResourceKind[api.ValidatingAdmissionPolicyBinding]] = (
+    kind_of("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding")
+)
+VALIDATING_WEBHOOK_CONFIGURATIONS: Final[ResourceKind[api.ValidatingWebhookConfiguration]] = (
+    kind_of("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
+)
+VOLUME_ATTACHMENTS: Final[ResourceKind[api.VolumeAttachment]] = kind_of(
+    "storage.k8s.io/v1", "VolumeAttachment"
+)
+VOLUME_ATTRIBUTES_CLASSES: Final[ResourceKind[api.VolumeAttributesClass]] = kind_of(
+    "storage.k8s.io/v1", "VolumeAttributesClass"
+)

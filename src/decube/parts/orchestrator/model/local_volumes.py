@@ -19,7 +19,7 @@ import msgspec
 from decube.parts.orchestrator.model.provisioning import LOCAL, MADE_BY
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 NODE_LABEL: Final = "volumes.decube.io/node"
 """An agent watches the volumes that have its name in this label."""

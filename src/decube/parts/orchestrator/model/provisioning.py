@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 MADE_BY: Final = "pv.kubernetes.io/provisioned-by"
 WANTED_FROM: Final = "volume.kubernetes.io/storage-provisioner"

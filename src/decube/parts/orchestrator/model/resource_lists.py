@@ -9,7 +9,7 @@ from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 Amounts = dict[str, Quantity]
 """Quantities by the names of their resources."""

@@ -34,14 +34,14 @@ class _File(msgspec.Struct, frozen=True, rename="camel"):
     nodes: tuple[RegisteredNode, ...] = ()
 
 
-class Registry(msgspec.Struct, frozen=True):
+class NodeInventory(msgspec.Struct, frozen=True):
     """The nodes by name, and the time after which a silent one is not ready."""
 
     nodes: dict[str, RegisteredNode]
     timeout_s: float = _TIMEOUT_S
 
 
-def read_registry(environment: Mapping[str, str]) -> Registry | None:
+def read_registry(environment: Mapping[str, str]) -> NodeInventory | None:
     """Return Mube's settings; None if the environment names no file. Raises `Invalid`."""
     path = environment.get(FILE, "")
     if not path:
@@ -55,7 +55,7 @@ def read_registry(environment: Mapping[str, str]) -> Registry | None:
     for number, node in enumerate(found.nodes):
         if fault := _fault(node):
             raise Invalid(f"{path}: nodes[{number}].{fault}")
-    return Registry({node.name: node for node in found.nodes}, _timeout_s(environment))
+    return NodeInventory({node.name: node for node in found.nodes}, _timeout_s(environment))
 
 
 def _fault(node: RegisteredNode) -> str:

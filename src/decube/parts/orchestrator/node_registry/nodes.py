@@ -15,7 +15,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model import conditions
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.node_registry.configuration import RegisteredNode
 
 NEVER: Final = "0001-01-01T00:00:00Z"
@@ -55,7 +55,7 @@ def state_of(heard: datetime | None, registered: datetime, now: datetime, timeou
 
 def heard_of(node: Object) -> str:
     """Return the time of the last heartbeat, "" for never."""
-    ready = conditions.find(node.get("status", {}).get("conditions"), "Ready")
+    ready = conditions.find_condition(node.get("status", {}).get("conditions"), "Ready")
     return ready.get("lastHeartbeatTime") or ""
 
 
@@ -90,7 +90,7 @@ def with_heartbeat(
 ) -> Object:
     """Return a Node after a heartbeat."""
     time, status = rfc3339(now), node.get("status", {})
-    before = conditions.find(status.get("conditions"), "Ready")
+    before = conditions.find_condition(status.get("conditions"), "Ready")
     since = before["lastTransitionTime"] if before.get("status") == "True" else time
     ready: dict[str, Any] = {
         "type": "Ready",

@@ -11,8 +11,8 @@ from litestar import get, post
 from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import LEASES, NODES
 from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
     NodeStatus,
@@ -22,7 +22,6 @@ from decube.parts.orchestrator.node_registry.nodes import (
     state_of,
     with_heartbeat,
 )
-from decube.parts.orchestrator.registry.node_leases import LEASES
 from decube.parts.orchestrator.registry.node_leases import NAMESPACE as NODE_LEASES
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.serving.rest.access import set_object, user_of
@@ -34,11 +33,11 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.node_registry.configuration import RegisteredNode, Registry
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.node_registry.configuration import NodeInventory, RegisteredNode
+    from decube.parts.orchestrator.registry.service import Registry
 
-_NODES: Final = kind_of("v1", "Node")
 _OK, _ACCEPTED, _BAD_REQUEST, _FORBIDDEN = 200, 202, 400, 403
 _MANAGER: Final = "heartbeat"
 
@@ -46,7 +45,7 @@ _MANAGER: Final = "heartbeat"
 class RegistryRoutes:
     """Request handlers."""
 
-    def __init__(self, registry: Registry, resources: Resources, clock: Clock) -> None:
+    def __init__(self, registry: NodeInventory, resources: Registry, clock: Clock) -> None:
         self._registry = registry
         self._resources = resources
         self._clock = clock
@@ -68,7 +67,7 @@ class RegistryRoutes:
     async def list_nodes(self) -> ASGIApp:
         """Return all registered nodes by name."""
         nodes = [self._registry.nodes[name] for name in sorted(self._registry.nodes)]
-        items = [self._shown(await self._read(_NODES, "", node.name), node) for node in nodes]
+        items = [self._shown(await self._read(NODES, "", node.name), node) for node in nodes]
         return _json(_OK, {"items": items})
 
     async def heartbeat(self, scope: Scope, body: RawBody) -> ASGIApp:
@@ -84,31 +83,31 @@ class RegistryRoutes:
         set_object(scope, sent.name)
         try:
             node = await self._write_heartbeat(user_of(scope), registered, sent)
-        except Refused as error:
+        except StatusError as error:
             return _json(error.code, {"error": error.message})
         return _json(_ACCEPTED, self._shown(node, registered))
 
     async def _write_heartbeat(
         self, user: User, registered: RegisteredNode, sent: Heartbeat
     ) -> Object:
-        """Write the Node through admission, as this user. Raises `Refused`."""
+        """Write the Node through admission, as this user. Raises `StatusError`."""
         if await self._read(LEASES, NODE_LEASES, sent.name):
             # A heartbeat would keep a dead node ready, and replace its address and capacity.
             text = f'node "{sent.name}" has an agent, which reports its status'
-            raise Refused("Conflict", text)
-        if not await self._read(_NODES, "", sent.name):
+            raise StatusError("Conflict", text)
+        if not await self._read(NODES, "", sent.name):
             await self._create(user, registered)
         change = partial(
             with_heartbeat, registered=registered, heartbeat=sent, now=self._clock.now()
         )
         options = WriteOptions(user=user, manager=_MANAGER, subresource="status")
-        return await self._resources.update(_NODES, ("", sent.name), change, options)
+        return await self._resources.update(NODES, ("", sent.name), change, options)
 
     async def _create(self, user: User, registered: RegisteredNode) -> None:
         try:
             options = WriteOptions(user=user, manager=_MANAGER)
-            await self._resources.create(_NODES, new_node(registered), options)
-        except Refused as error:
+            await self._resources.create(NODES, new_node(registered), options)
+        except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise
 
@@ -116,7 +115,7 @@ class RegistryRoutes:
         """Return an object, an empty one if there is none."""
         try:
             return await self._resources.get(kind, namespace, name)
-        except Refused as error:
+        except StatusError as error:
             if error.reason != "NotFound":
                 raise
             return {}

@@ -15,7 +15,7 @@ from decube.kit.errors import Compacted, Invalid
 from decube.kit.portions import in_portions
 from decube.model.label_selector import read_selector
 from decube.model.selector import EVERYTHING, Selector
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS
 from decube.parts.orchestrator.policies.allowed import groups_of
 from decube.parts.orchestrator.policies.groups import Groups, Pod, Reader
 
@@ -24,15 +24,12 @@ if TYPE_CHECKING:
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.policies.groups import Place
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.types import Group
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.parts.orchestrator.registry.selection import View
     from decube.store.types import Revision
 
-PODS: Final = kind_of("v1", "Pod")
-NAMESPACES: Final = kind_of("v1", "Namespace")
-POLICIES: Final = kind_of("networking.k8s.io/v1", "NetworkPolicy")
 _FINISHED: Final = ("Succeeded", "Failed")
 _ALIVE_S: Final = 15.0
 _AT_ONCE: Final = 200
@@ -76,7 +73,7 @@ _POD: Final = msgspec.json.Decoder(_Stored)
 class PolicyAddresses:
     """The groups that agents need. `run` keeps them up to date."""
 
-    def __init__(self, feeds: Feeds) -> None:
+    def __init__(self, feeds: WatchCaches) -> None:
         self._feeds = feeds
         self._groups = Groups()
         self._policies: dict[str, dict[str, tuple[Selector, frozenset[Group]]]] = {}
@@ -131,7 +128,7 @@ class PolicyAddresses:
     async def _follow_all(self) -> None:
         """Read all objects, and then their changes. Raises `Compacted`, in a group."""
         seen = {}
-        for kind in (NAMESPACES, POLICIES, PODS):
+        for kind in (NAMESPACES, NETWORK_POLICIES, PODS):
             cache = self._feeds.of(kind).cache
             await cache.wait_until_loaded()
             seen[kind] = cache.revision
@@ -154,15 +151,15 @@ class PolicyAddresses:
             for key in portion:
                 self._see_one(kind, kind.identity(key), cache.get(key))
 
-    def _see_one(self, kind: ResourceKind, place: Place, entry: Entry[View] | None) -> None:
+    def _see_one(self, kind: ResourceKind, place: ObjectKey, entry: Entry[View] | None) -> None:
         if kind is PODS:
             self._see_pod(place, entry)
-        elif kind is POLICIES:
+        elif kind is NETWORK_POLICIES:
             self._see_policy(place, entry)
         else:
             self._groups.set_namespace(place[1], None if entry is None else entry.view.labels)
 
-    def _see_pod(self, place: Place, entry: Entry[View] | None) -> None:
+    def _see_pod(self, place: ObjectKey, entry: Entry[View] | None) -> None:
         after = None if entry is None else _pod(entry)
         before = self._groups.set_pod(place, after)
         if before and after and (before.node, before.labels) == (after.node, after.labels):
@@ -172,7 +169,7 @@ class PolicyAddresses:
             if reader.node in nodes:
                 self._plan(reader)
 
-    def _see_policy(self, place: Place, entry: Entry[View] | None) -> None:
+    def _see_policy(self, place: ObjectKey, entry: Entry[View] | None) -> None:
         namespace, name = place
         known = self._policies.setdefault(namespace, {})
         before = known.pop(name, None)

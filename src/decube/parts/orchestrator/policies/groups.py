@@ -21,10 +21,9 @@ from decube.parts.orchestrator.registry.strategies.core.values import PROTOCOLS
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.types import Group
 
-Place = tuple[str, str]
-"""A namespace and a name."""
 _SELECTOR: Final = msgspec.json.Decoder(LabelSelector)
 
 
@@ -82,14 +81,14 @@ class _Members:
         self._group = group
         self._pods = _read(group.pods)
         self._namespaces = _read(group.namespaces) if group.namespaces else None
-        self._of_pods: dict[Place, tuple[str, ...]] = {}
+        self._of_pods: dict[ObjectKey, tuple[str, ...]] = {}
         self._counts: Counter[str] = Counter()
 
     def all(self) -> dict[str, bool]:
         """Return all elements, as a reader notes them."""
         return dict.fromkeys(self._counts, True)
 
-    def set(self, place: Place, pod: Pod | None, labels: Mapping[str, str]) -> None:
+    def set(self, place: ObjectKey, pod: Pod | None, labels: Mapping[str, str]) -> None:
         """Take over a pod, None if it is gone. `labels` are those of its namespace."""
         new = () if pod is None else tuple(self._elements(pod, labels))
         old = self._of_pods.pop(place, ())
@@ -133,7 +132,7 @@ class Groups:
         self._of_namespaces: defaultdict[str, set[Group]] = defaultdict(set)
         """The groups that have pods of one namespace only; under "" all others."""
 
-    def set_pod(self, place: Place, pod: Pod | None) -> Pod | None:
+    def set_pod(self, place: ObjectKey, pod: Pod | None) -> Pod | None:
         """Take over a pod, None if it is gone. Return what was known of it."""
         namespace, name = place
         known = self.pods.setdefault(namespace, {})

@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from decube.kit.document_limits import TooLarge
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.model.schema.values import WrongType
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
 
 _encode = msgspec.json.Encoder().encode
@@ -22,7 +23,7 @@ _encode = msgspec.json.Encoder().encode
 def accept(
     kind: ResourceKind, sent: Object, options: WriteOptions, stored: Object | None = None
 ) -> Object:
-    """Return an object in the form in which Kubernetes stores it. Raises `Refused`.
+    """Return an object in the form in which Kubernetes stores it. Raises `StatusError`.
 
     The parts that it shares with the `stored` one have that form already, unless the definition of
     a custom kind has changed it.
@@ -42,7 +43,7 @@ def accept(
         else:
             item = kind.custom.read(sent, unknown)
     except TooLarge as error:
-        raise Refused("RequestEntityTooLarge", f"the object is too large: {error}") from error
+        raise StatusError("RequestEntityTooLarge", f"the object is too large: {error}") from error
     except WrongType as error:
         raise bad_request(
             f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {error}'

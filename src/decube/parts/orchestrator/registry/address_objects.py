@@ -9,15 +9,14 @@ from __future__ import annotations
 import uuid
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import IP_ADDRESSES
 from decube.parts.orchestrator.registry.rows import encode
 from decube.store.types import KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
-IP_ADDRESSES: Final = kind_of("networking.k8s.io/v1", "IPAddress")
 _LABELS: Final = {
     "ipaddress.kubernetes.io/ip-family": "IPv4",
     "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",

@@ -5,14 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.model.label_selector import read_selector
-from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
-CLUSTER_ROLES: Final = kind_of("rbac.authorization.k8s.io/v1", "ClusterRole")
 AGGREGATION: Final = "aggregationRule"
 
 

@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.offload import offload
-from decube.parts.orchestrator.model.errors import Refused, apply_conflict, bad_request, conflict
+from decube.parts.orchestrator.model.errors import (
+    StatusError,
+    apply_conflict,
+    bad_request,
+    conflict,
+)
 from decube.parts.orchestrator.registry.patches.managed.applying import Conflicts, Malformed
 from decube.parts.orchestrator.registry.patches.managed.entries import UPDATE, Entry
 from decube.parts.orchestrator.registry.patches.managed.last_applied import apply_as
@@ -17,9 +22,10 @@ from decube.parts.orchestrator.registry.patches.managed.sets import paths
 from decube.parts.orchestrator.registry.patches.managed.tracking import type_of_kind, writer_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 _ATTEMPTS_MAX: Final = 4
 _MANAGERS_MAX: Final = 20
@@ -29,13 +35,13 @@ _SCALE: Final = "scale"
 
 
 async def apply(
-    resources: Resources,
+    resources: Registry,
     kind: ResourceKind,
     place: tuple[str, str],
     config: Object,
     options: WriteOptions,
 ) -> tuple[Object, bool]:
-    """Apply a configuration, and return the object and whether it is new. Raises `Refused`."""
+    """Apply a configuration, and return the object and whether it is new. Raises `StatusError`."""
     _check(kind, config)
     options = msgspec.structs.replace(options, is_applied=True)
 
@@ -45,7 +51,7 @@ async def apply(
     for _ in range(_ATTEMPTS_MAX):
         try:
             return await resources.update(kind, place, change, options), False
-        except Refused as error:
+        except StatusError as error:
             if error.reason != "NotFound" or options.subresource:
                 raise
         options.check_create()
@@ -62,7 +68,7 @@ async def apply(
         new["metadata"] |= {"namespace": place[0], "name": place[1]}
         try:
             return await resources.create(kind, new, options), True
-        except Refused as refused:
+        except StatusError as refused:
             if refused.reason != "AlreadyExists":
                 raise
     raise conflict(kind, place[1])
@@ -80,7 +86,7 @@ def _check(kind: ResourceKind, config: Object) -> None:
 def _applied(
     kind: ResourceKind, live: Object, config: Object, options: WriteOptions, now: str
 ) -> Object:
-    """Return what an apply makes of an object. Raises `Refused`."""
+    """Return what an apply makes of an object. Raises `StatusError`."""
     writer = writer_of(kind, options, now)
     try:
         found = apply_as(live, config, type_of_kind(kind), writer, is_forced=options.is_forced)
@@ -90,7 +96,7 @@ def _applied(
         metadata = config["metadata"]
         title = f"{metadata.get('namespace', '')}/{metadata.get('name', '')}"
         version = f"{kind.group}/{kind.version}, Kind={kind.kind}"
-        raise Refused(
+        raise StatusError(
             "InternalError",
             f"failed to create typed patch object ({title}; {version}): {fault}",
         ) from fault
@@ -101,7 +107,7 @@ def _applied(
     return item
 
 
-def _refusal(conflicts: Conflicts, subresource: str) -> Refused:
+def _refusal(conflicts: Conflicts, subresource: str) -> StatusError:
     """Return the refusal with all fields that have other managers."""
     version = {"apiVersion": "autoscaling/v1"} if subresource == _SCALE else {}
     found = sorted(

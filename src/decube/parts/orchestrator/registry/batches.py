@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.deletion import is_finished
 from decube.parts.orchestrator.registry.rows import decode, encode, encode_change
 from decube.parts.orchestrator.registry.swapping import is_at
@@ -29,7 +29,8 @@ from decube.store.types import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.namespaces import Namespaces
     from decube.store.protocol import Store
     from decube.store.types import LeaseId
@@ -57,12 +58,12 @@ async def change_many(
 ) -> list[int]:
     """Change objects, and return the new revision of each; 0 for those that were not changed.
 
-    With `together`, either all of them change or none. Raises `Refused` if there are too many for
+    With `together`, either all of them change or none. Raises `StatusError` if there are too many for
     that, or if others change the objects all the time.
     """
     if together and len(updates) > AT_ONCE_MAX:
         text = f"{len(updates)} objects cannot change together, at most {AT_ONCE_MAX} can"
-        raise Refused("BadRequest", text)
+        raise StatusError("BadRequest", text)
     revisions: list[int] = []
     for start in range(0, len(updates), AT_ONCE_MAX):
         part = updates[start : start + AT_ONCE_MAX]
@@ -96,7 +97,7 @@ async def _change_part(
             for place, found in zip(writes, answer.results, strict=True)
             if isinstance(found, RangeResult) and found.kvs and not unreadable_reason(found.kvs[0])
         }
-    raise Refused("Conflict", f"the {kind.title} are changed by others all the time: try again")
+    raise StatusError("Conflict", f"the {kind.title} are changed by others all the time: try again")
 
 
 async def create_many(
@@ -120,7 +121,7 @@ async def create_many(
                 metadata = item["metadata"]
                 try:
                     exists = await namespaces.condition(kind, metadata)
-                except Refused:
+                except StatusError:
                     continue
                 key = kind.key(metadata.get("namespace", ""), metadata["name"])
                 compares |= {one.range.key: one for one in (is_at(key, 0), *exists)}

@@ -2,28 +2,26 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
 from decube.parts.orchestrator.model.errors import (
-    Refused,
+    StatusError,
     bad_request,
     conflict,
     invalid,
     not_found,
 )
-from decube.parts.orchestrator.model.field_errors import Causes
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import PODS, kind_of
 from decube.parts.orchestrator.registry.batches import Update, change_many
 from decube.parts.orchestrator.registry.formats import subdomain
 from decube.parts.orchestrator.registry.records import is_record
 from decube.parts.orchestrator.registry.rows import decode, read_row
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
-
-PODS: Final = kind_of("v1", "Pod")
 
 
 def refusal(pod: Object, uid: str = "") -> str:
@@ -58,7 +56,7 @@ def bound(pod: Object, node: str, now: str) -> Object:
 async def bind(
     store: Store, place: tuple[str, str], binding: Object, now: str, *, is_dry_run: bool
 ) -> None:
-    """Assign a pod as another scheduler wants it. Raises `Refused`."""
+    """Assign a pod as another scheduler wants it. Raises `StatusError`."""
     name, metadata = place[1], binding.get("metadata", {})
     node = _validated_node(name, binding)
 
@@ -67,7 +65,7 @@ async def bind(
             raise conflict(PODS, name)
         if reason := refusal(pod, metadata.get("uid", "")):
             text = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
-            raise Refused("Conflict", text, name=name, kind="pods/binding")
+            raise StatusError("Conflict", text, name=name, kind="pods/binding")
         changed = bound(pod, node, now)
         if metadata.get("annotations"):
             annotations = {**pod["metadata"].get("annotations", {}), **metadata["annotations"]}
@@ -82,8 +80,8 @@ async def bind(
 
 
 def _validated_node(name: str, binding: Object) -> str:
-    """Return the node to which a Binding assigns the pod of this name. Raises `Refused`."""
-    target, causes = binding.get("target") or {}, Causes()
+    """Return the node to which a Binding assigns the pod of this name. Raises `StatusError`."""
+    target, causes = binding.get("target") or {}, FieldErrors()
     if target.get("kind") not in (None, "", "Node"):
         causes.unsupported("target.kind", target["kind"], ("Node", "<empty>"))
     node: str = target.get("name", "")

@@ -12,8 +12,14 @@ import msgspec
 from decube.kit.document_limits import EXPANSION_BYTES_MAX
 from decube.kit.offload import LARGE, offload
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.errors import Refused, already_exists, forbidden, no_name_left
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.errors import (
+    StatusError,
+    already_exists,
+    forbidden,
+    no_name_left,
+)
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
 from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
 from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, create_many
@@ -21,10 +27,9 @@ from decube.parts.orchestrator.registry.metadata import begin, generated_name, r
 from decube.parts.orchestrator.registry.namespaces import Namespaces
 from decube.parts.orchestrator.registry.patches.managed.tracking import track_create
 from decube.parts.orchestrator.registry.quotas.charging import Charging
-from decube.parts.orchestrator.registry.quotas.usage import QUOTAS
 from decube.parts.orchestrator.registry.reservations import reserve
 from decube.parts.orchestrator.registry.rows import encode, limited
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.swapping import Besides, is_at, row_in
 from decube.parts.orchestrator.registry.versioned_store import as_written, store_of
 from decube.parts.orchestrator.registry.weights import weight_of
@@ -35,11 +40,12 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.reviews import Reviews
     from decube.parts.orchestrator.registry.custom.rule_checks import RuleChecks
     from decube.parts.orchestrator.registry.expiry import Expiry
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.store.protocol import Store
     from decube.store.types import TxnResult
@@ -58,7 +64,7 @@ class Creation:
         clock: Clock,
         ids: Ids,
         *,
-        known: Known | None,
+        known: Listers | None,
         reviews: Reviews,
         rule_checks: RuleChecks,
         expiry: Expiry,
@@ -74,7 +80,7 @@ class Creation:
         self._namespaces = Namespaces(store)
 
     async def create(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
-        """Store a new object, whose namespace is set. Raises `Refused`."""
+        """Store a new object, whose namespace is set. Raises `StatusError`."""
         item = await self._complete(kind, sent, options)
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not sent["metadata"].get("name")
@@ -105,11 +111,11 @@ class Creation:
                 raise already_exists(kind, metadata["name"])
         if is_taken:
             raise no_name_left(kind, metadata["name"])
-        raise Refused("ServiceUnavailable", "the namespace changes all the time: try again")
+        raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
         """Return whether new objects need no look at each: no quota counts and nobody reviews."""
-        if self._known is not None and await self._known.all(QUOTAS, namespace):
+        if self._known is not None and await self._known.all(RESOURCE_QUOTAS, namespace):
             return False
         return not await self._reviews.are_wanted(kind)
 
@@ -119,7 +125,7 @@ class Creation:
         """Store objects that differ only in their generated names; see `can_copy`.
 
         Returns the last revision and the names, fewer if something refuses the rest. Raises
-        `Refused` if there would be none.
+        `StatusError` if there would be none.
         """
         item = await self._complete(kind, sent, options)
         size = len(limited(encode(kind, item)))
@@ -128,7 +134,7 @@ class Creation:
         while len(names) < number:
             try:
                 found = await self._write_copies(kind, item, min(at_once, number - len(names)))
-            except Refused:
+            except StatusError:
                 if not names:
                     raise
                 break
@@ -160,7 +166,7 @@ class Creation:
                     self._known.note(kind, answer.revision)
                 return answer.revision, list(names)
             self._namespaces.forget(metadata.get("namespace", ""))
-        raise Refused("ServiceUnavailable", "the namespace changes all the time: try again")
+        raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:
         """Create objects that this server made; see `batches.create_many`."""
@@ -171,7 +177,7 @@ class Creation:
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
     async def _complete(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
-        """Return a new object as it is to be stored. Raises `Refused`."""
+        """Return a new object as it is to be stored. Raises `StatusError`."""
         _refuse_terminating(kind, sent)
         weight = await weight_of(kind, sent)
         uid, now = self._ids.uid(), rfc3339(self._clock.now())
@@ -189,7 +195,7 @@ class Creation:
     async def _insert(
         self, store: Store, kind: ResourceKind, item: Object, besides: Besides
     ) -> TxnResult:
-        """Write a new object, and charge quotas for it. Raises `Refused`.
+        """Write a new object, and charge quotas for it. Raises `StatusError`.
 
         If others have changed something, read the object that has its name.
         """
@@ -207,20 +213,22 @@ class Creation:
             if self._known is not None:
                 self._known.note(kind, answer.revision)
                 if charge.compares:
-                    self._known.note(QUOTAS, answer.revision)
+                    self._known.note(RESOURCE_QUOTAS, answer.revision)
         return answer
 
 
 def _defaulted(
     kind: ResourceKind, sent: Object, options: WriteOptions, birth: tuple[str, str], weight: int
 ) -> Object:
-    """Return a new object as admission sees it; `birth` is its uid and time. Raises `Refused`."""
+    """Return a new object as admission sees it; `birth` is its uid and time. Raises `StatusError`."""
     item = accept(kind, sent, options)
     if item["metadata"].pop("resourceVersion", ""):
-        raise Refused("InternalError", "resourceVersion should not be set on objects to be created")
+        raise StatusError(
+            "InternalError", "resourceVersion should not be set on objects to be created"
+        )
     begin(item["metadata"], *birth)
     _limit_expansion(item, weight)
-    rules_of(kind).default(item)
+    strategy_of(kind).default(item)
     _limit_expansion(item, weight)
     track_create(kind, item, options)
     return item
@@ -233,15 +241,15 @@ def _limit_expansion(item: Object, weight: int) -> None:
 
 
 def _validate(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
-    """Complete a new object after admission, and validate it. Raises `Refused`."""
-    rules, metadata = rules_of(kind), item["metadata"]
+    """Complete a new object after admission, and validate it. Raises `StatusError`."""
+    rules, metadata = strategy_of(kind), item["metadata"]
     rules.prepare_create(item)
     if options.user is not None:
         rules.set_creator(item, options.user)
     metadata.pop("generation", None)
     if rules.has_generation:
         metadata["generation"] = 1
-    causes = Causes()
+    causes = FieldErrors()
     rules.check_create(item, causes)
     refuse_invalid(kind, item, rules.check_name, causes)
     options.warnings += rules.warnings(item)

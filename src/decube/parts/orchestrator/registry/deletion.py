@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from decube.kit.errors import Exhausted
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.errors import Refused, bad_request, conflict, not_found
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, not_found
 from decube.parts.orchestrator.registry.full_store import is_full
 from decube.parts.orchestrator.registry.metadata import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.registry.reservations import released, released_by_name
 from decube.parts.orchestrator.registry.rows import decode, encode_change, read_unchecked_row
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.swapping import NOTHING, swap
 from decube.parts.orchestrator.registry.unreadable import describe, object_name, unreadable_reason
 from decube.parts.orchestrator.registry.versioned_store import store_of
@@ -27,8 +27,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
     from decube.parts.orchestrator.registry.options import DeleteOptions
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
@@ -40,14 +41,14 @@ class Review(Protocol):
     """The admission of a deletion. Of an unreadable row, it only gets the name and namespace."""
 
     async def __call__(self, item: Object, *, is_readable: bool = True) -> None:
-        """Raise `Refused` to reject the deletion."""
+        """Raise `StatusError` to reject the deletion."""
         ...
 
 
 class Deletion:
     """Deletes the objects of a store."""
 
-    def __init__(self, store: Store, clock: Clock, known: Known | None = None) -> None:
+    def __init__(self, store: Store, clock: Clock, known: Listers | None = None) -> None:
         self._store = store
         self._known = known
         self._clock = clock
@@ -60,7 +61,7 @@ class Deletion:
         review: Review,
         prepare_removal: Callable[[Object], Awaitable[None]] | None = None,
     ) -> tuple[Object, bool]:
-        """Delete an object, or mark it while something has to happen first. Raises `Refused`.
+        """Delete an object, or mark it while something has to happen first. Raises `StatusError`.
 
         `review` gets the object before each try. Returns the last state, and whether the object is
         gone. With `prepare_removal`, an object that a full store cannot mark is removed after it.
@@ -105,7 +106,7 @@ class Deletion:
         """Return the write that deletes or marks an object; None if it is marked already."""
         metadata = item["metadata"]
         finalizers = _finalizers(kind, metadata, options)
-        grace_s = rules_of(kind).grace_period_s(item, options.grace_period_seconds)
+        grace_s = strategy_of(kind).grace_period_s(item, options.grace_period_seconds)
         before = metadata.get("deletionGracePeriodSeconds")
         if before is not None:
             grace_s = min(grace_s, before)
@@ -129,10 +130,10 @@ class Deletion:
 
 
 def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: DeleteOptions) -> Object:
-    """Return what stands for an unreadable row that can be deleted. Raises `Refused`."""
+    """Return what stands for an unreadable row that can be deleted. Raises `StatusError`."""
     if options.preconditions.get("uid"):
         # The caller means an object that it has read, and this row may be another one.
-        raise Refused("InternalError", describe(kind, row.key, reason))
+        raise StatusError("InternalError", describe(kind, row.key, reason))
     if options.propagation_policy == "Orphan" or options.orphan_dependents:
         raise bad_request(
             f"{object_name(kind, row.key)} is unreadable, so its dependents cannot be orphaned: "
@@ -150,12 +151,12 @@ def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: Delete
 def _finalizers(kind: ResourceKind, metadata: dict[str, Any], options: DeleteOptions) -> list[str]:
     """Return the finalizers of a deleted object: one says what happens to those that it owns."""
     present, policy = list(metadata.get("finalizers", ())), options.propagation_policy
-    own = rules_of(kind).finalizer
+    own = strategy_of(kind).finalizer
     if own and "deletionTimestamp" not in metadata and own not in present:
         present.append(own)
     others = [one for one in present if one not in (ORPHAN, FOREGROUND)]
     if not policy and options.orphan_dependents is None:
-        orphans = rules_of(kind).orphans_by_default and others == present
+        orphans = strategy_of(kind).orphans_by_default and others == present
         return [*others, ORPHAN] if orphans else present
     if policy == "Orphan" or options.orphan_dependents:
         return [*others, ORPHAN]
@@ -179,7 +180,7 @@ def _waits_for_content(item: Object) -> bool:
 
 
 def check_preconditions(kind: ResourceKind, item: Object, options: DeleteOptions) -> None:
-    """Check that an object is the one that a client wants to delete. Raises `Refused`."""
+    """Check that an object is the one that a client wants to delete. Raises `StatusError`."""
     metadata, wanted = item["metadata"], options.preconditions
     for name, title in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
         if wanted.get(name) not in (None, metadata[name]):

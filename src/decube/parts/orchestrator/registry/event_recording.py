@@ -16,16 +16,15 @@ import structlog
 
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import EVENTS
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
 
-EVENTS: Final = kind_of("v1", "Event")
 _WAITING_MAX: Final = 10_000
 _KNOWN_MAX: Final = 4096
 _AT_ONCE: Final = 100
@@ -45,7 +44,7 @@ class Reference(NamedTuple):
     uid: str
 
 
-class Note(NamedTuple):
+class Event(NamedTuple):
     """An event. `action` is what the component did or tried."""
 
     about: Reference
@@ -58,15 +57,15 @@ class Note(NamedTuple):
 class EventRecorder:
     """Records the events of one component. `run` writes them."""
 
-    def __init__(self, resources: Resources, clock: Clock, component: str) -> None:
+    def __init__(self, resources: Registry, clock: Clock, component: str) -> None:
         self._resources = resources
         self._clock = clock
         self._component = component
-        self._waiting: asyncio.Queue[Note] = asyncio.Queue(_WAITING_MAX)
-        self._known: OrderedDict[Note, tuple[float, str]] = OrderedDict()
+        self._waiting: asyncio.Queue[Event] = asyncio.Queue(_WAITING_MAX)
+        self._known: OrderedDict[Event, tuple[float, str]] = OrderedDict()
         self._number = int(clock.now().timestamp() * 1e9)
 
-    def record(self, note: Note) -> None:
+    def record(self, note: Event) -> None:
         """Write an event soon."""
         if not self._waiting.full():
             self._waiting.put_nowait(note._replace(message=note.message[:_TEXT_MAX]))
@@ -81,10 +80,10 @@ class EventRecorder:
                 notes.append(self._waiting.get_nowait())
             try:
                 await self._write(notes)
-            except (Refused, DecubeError) as error:
+            except (StatusError, DecubeError) as error:
                 _log.debug("events are lost", number=len(notes), error=str(error))
 
-    async def _write(self, notes: list[Note]) -> None:
+    async def _write(self, notes: list[Event]) -> None:
         new = []
         for note, number in Counter(notes).items():
             since, name = self._known.get(note, (0.0, ""))
@@ -94,7 +93,7 @@ class EventRecorder:
         if new:
             await self._resources.create_many(EVENTS, new)
 
-    async def _repeat(self, note: Note, name: str, number: int) -> bool:
+    async def _repeat(self, note: Event, name: str, number: int) -> bool:
         """Count an event in an existing one. Returns whether that still exists."""
         now = rfc3339(self._clock.now())
 
@@ -104,13 +103,13 @@ class EventRecorder:
         place = (note.about.namespace or "default", name)
         try:
             await self._resources.update(EVENTS, place, count, WriteOptions())
-        except Refused as error:
+        except StatusError as error:
             if error.reason != "NotFound":
                 raise
             return False
         return True
 
-    def _event(self, note: Note, number: int) -> dict[str, Any]:
+    def _event(self, note: Event, number: int) -> dict[str, Any]:
         """Return a new event, and remember its name."""
         self._number += 1
         name = f"{note.about.name}.{self._number:x}"

@@ -15,8 +15,9 @@ import msgspec
 from decube.model.label_selector import LabelSelector
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import POD_DISRUPTION_BUDGETS, PODS
+from decube.parts.orchestrator.model.nodes import ready_status
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.listing import ListQuery, read_page
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
@@ -27,12 +28,10 @@ from decube.parts.orchestrator.registry.unreadable import describe
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
-_PODS: Final = kind_of("v1", "Pod")
-_BUDGETS: Final = kind_of("policy/v1", "PodDisruptionBudget")
 _NOT_RUNNING: Final = ("Pending", "Succeeded", "Failed")
 _EVICTED: Final = {
     "type": "DisruptionTarget",
@@ -44,16 +43,16 @@ _EVICTED: Final = {
 
 
 async def evict(
-    store: Store, resources: Resources, clock: Clock, pod: Object, options: DeleteOptions
+    store: Store, resources: Registry, clock: Clock, pod: Object, options: DeleteOptions
 ) -> None:
-    """Delete a pod, if all of its budgets allow it. Raises `Refused`."""
+    """Delete a pod, if all of its budgets allow it. Raises `StatusError`."""
     metadata = pod["metadata"]
     if is_record(pod):
         # Clients that drain a node then continue, as if the pod had ended.
         text = f'pods "{metadata["name"]}" not found on a node: it is only a record, so delete it'
-        raise Refused("NotFound", text, name=metadata["name"], kind="pods")
+        raise StatusError("NotFound", text, name=metadata["name"], kind="pods")
     options.preconditions.setdefault("uid", metadata["uid"])
-    check_preconditions(_PODS, pod, options)
+    check_preconditions(PODS, pod, options)
     options.preconditions.pop("resourceVersion", None)  # the condition changes it
     now = rfc3339(clock.now())
     status = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
@@ -66,26 +65,26 @@ async def evict(
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource "
                 "does not support."
             )
-            raise Refused("InternalError", text)
+            raise StatusError("InternalError", text)
         for budget in (one for one in budgets if not _is_free(pod, one)):
             place = (metadata["namespace"], budget["metadata"]["name"])
             change = partial(_disrupted, pod=metadata["name"], now=now)
-            await resources.update(_BUDGETS, place, change, status)
+            await resources.update(POD_DISRUPTION_BUDGETS, place, change, status)
 
     def mark(item: Object) -> Object:
-        check_preconditions(_PODS, item, options)
+        check_preconditions(PODS, item, options)
         old, new = item.get("status", {}), conditions.pod_condition(_EVICTED, now)
         found = conditions.with_condition(old.get("conditions"), new)
         return {**item, "status": {**old, "conditions": found}}
 
-    await resources.update(_PODS, (metadata["namespace"], metadata["name"]), mark, status)
+    await resources.update(PODS, (metadata["namespace"], metadata["name"]), mark, status)
     # The eviction was reviewed, not the deletion.
-    await resources.delete(_PODS, metadata["namespace"], metadata["name"], options, None)
+    await resources.delete(PODS, metadata["namespace"], metadata["name"], options, None)
 
 
 def _is_free(pod: Object, budget: Object) -> bool:
     """Return whether a pod can go without a disruption, because it is not ready."""
-    if conditions.readiness(pod) == "True":
+    if ready_status(pod) == "True":
         return False
     status = budget.get("status") or {}
     is_met: bool = status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
@@ -95,11 +94,11 @@ def _is_free(pod: Object, budget: Object) -> bool:
 async def _budgets_of(store: Store, pod: Object) -> list[Object]:
     """Return the budgets that select a pod."""
     metadata = pod["metadata"]
-    query = ListQuery(namespace=metadata["namespace"], selection=Selection(_BUDGETS))
-    page = await read_page(store, _BUDGETS, query)
+    query = ListQuery(namespace=metadata["namespace"], selection=Selection(POD_DISRUPTION_BUDGETS))
+    page = await read_page(store, POD_DISRUPTION_BUDGETS, query)
     for key, reason in page.unreadable.items():  # it may protect this pod
-        raise Refused("InternalError", describe(_BUDGETS, key, reason))
-    budgets = [decode(_BUDGETS, row.value, row.mod_revision) for row in page.rows]
+        raise StatusError("InternalError", describe(POD_DISRUPTION_BUDGETS, key, reason))
+    budgets = [decode(POD_DISRUPTION_BUDGETS, row.value, row.mod_revision) for row in page.rows]
     return [one for one in budgets if _selects(one, metadata.get("labels", {}))]
 
 
@@ -111,7 +110,7 @@ def _selects(budget: Object, labels: dict[str, str]) -> bool:
 
 
 def _disrupted(budget: Object, pod: str, now: str) -> Object:
-    """Return a budget after it allowed a disruption. Raises `Refused`."""
+    """Return a budget after it allowed a disruption. Raises `StatusError`."""
     status: dict[str, Any] = budget.get("status") or {}
     name = budget["metadata"]["name"]
     is_counted = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)
@@ -123,7 +122,7 @@ def _disrupted(budget: Object, pod: str, now: str) -> Object:
             if is_counted
             else f"The disruption budget {name} is still being processed by the server."
         )
-        raise Refused(
+        raise StatusError(
             "TooManyRequests",
             "Cannot evict pod as it would violate the pod's disruption budget.",
             causes=[{"reason": "DisruptionBudget", "message": text}],

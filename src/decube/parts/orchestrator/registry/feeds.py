@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Compacted
 from decube.objects.cache import Cache
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.bells import Bell, Turns
 from decube.parts.orchestrator.registry.rows import answered
 from decube.parts.orchestrator.registry.selection import (
@@ -90,7 +90,7 @@ class Subscription:
     The client has those until the revision `seen`, which the feed may not have reached yet.
     """
 
-    def __init__(self, feed: Feed, scope: Scope, seen: int) -> None:
+    def __init__(self, feed: WatchCache, scope: Scope, seen: int) -> None:
         self._feed = feed
         self._scope = scope
         self._seen = seen
@@ -159,7 +159,7 @@ def _checked_view(row: KeyValue) -> View:
     return view_of(row)
 
 
-class Feed:
+class WatchCache:
     """The cache of a kind, and the clients that watch it. `run` follows the store."""
 
     def __init__(self, store: Store, kind: ResourceKind) -> None:
@@ -224,7 +224,7 @@ class Feed:
             yield "node", entry.view.spec.node_name
 
     async def open(self, namespace: str, selection: Selection, seen: int) -> Subscription:
-        """Begin a watch after a revision. Raises `Refused`; `close` it."""
+        """Begin a watch after a revision. Raises `StatusError`; `close` it."""
         await self._ready.wait()
         scope = _scope_of(namespace, selection)
         subscription = Subscription(self, scope, seen)
@@ -233,7 +233,7 @@ class Feed:
                 subscription.read_after(seen)
         except Compacted as error:
             text = f"too old resource version: {seen} ({self.revision})"
-            raise Refused("Expired", text) from error
+            raise StatusError("Expired", text) from error
         self._groups.setdefault(scope, set()).add(subscription)
         return subscription
 

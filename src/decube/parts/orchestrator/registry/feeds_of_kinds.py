@@ -7,9 +7,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.supervision import run_supervised
-from decube.parts.orchestrator.model.kinds import Catalogue
-from decube.parts.orchestrator.registry.custom.definitions import DEFINITIONS, Definitions
-from decube.parts.orchestrator.registry.feeds import Feed
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, Catalogue
+from decube.parts.orchestrator.registry.custom.definitions import Definitions
+from decube.parts.orchestrator.registry.feeds import WatchCache
 from decube.parts.orchestrator.registry.relations import Relations
 from decube.parts.orchestrator.usage.kinds import USAGE_KINDS
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _BEGIN_S_MAX: Final = 5.0
 
 
-class Feeds:
+class WatchCaches:
     """Opens feeds while `run` runs. Versions of a kind that are stored together have their own."""
 
     def __init__(self, store: Store) -> None:
@@ -28,17 +28,17 @@ class Feeds:
         self.catalogue = Catalogue(USAGE_KINDS)
         self.relations = Relations(store, self.catalogue)
         """Which objects own others. The controllers run it."""
-        self._feeds: dict[tuple[str, str, str, bool], Feed] = {}
-        self._opened: asyncio.Queue[Feed] = asyncio.Queue()
-        self.definitions = Definitions(self.of(DEFINITIONS).cache)
+        self._feeds: dict[tuple[str, str, str, bool], WatchCache] = {}
+        self._opened: asyncio.Queue[WatchCache] = asyncio.Queue()
+        self.definitions = Definitions(self.of(CUSTOM_RESOURCE_DEFINITIONS).cache)
         self.catalogue.defined = self.definitions.kinds
 
-    def of(self, kind: ResourceKind) -> Feed:
+    def of(self, kind: ResourceKind) -> WatchCache:
         """Return the feed of a kind."""
         name = (kind.title, kind.version, kind.kind, kind.is_namespaced)
         feed = self._feeds.get(name)
         if feed is None:
-            feed = self._feeds[name] = Feed(self._store, kind)
+            feed = self._feeds[name] = WatchCache(self._store, kind)
             self._opened.put_nowait(feed)
         feed.kind = kind  # the definition of a custom kind can change
         return feed

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     is_deletion_requested,
@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
     from decube.kit.errors import Exhausted
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.store.protocol import Store
 
@@ -71,11 +72,11 @@ def _holds(metadata: dict[str, Any]) -> int:
 
 
 def require_removable(kind: ResourceKind, item: Object) -> None:
-    """Raise `Refused` unless an object that cannot be marked as deleted can be removed at once."""
+    """Raise `StatusError` unless an object that cannot be marked as deleted can be removed at once."""
     metadata = item["metadata"]
     finalizers = [name for name in metadata.get("finalizers", ()) if name not in _DISPENSABLE]
     if finalizers:
-        raise Refused(
+        raise StatusError(
             "InternalError",
             f'database space exceeded: {kind.title} "{metadata["name"]}" must wait for the '
             f"finalizer {finalizers[0]}, which needs a write: free space with other objects first",
@@ -88,14 +89,14 @@ async def delete_contents(
     namespace: str,
     delete: Callable[[ResourceKind, str], Awaitable[object]],
 ) -> None:
-    """Delete all objects of a namespace. Raises the first `Refused`, after it has tried all."""
+    """Delete all objects of a namespace. Raises the first `StatusError`, after it has tried all."""
     rejections = []
     for kind in {kind.root: kind for kind in kinds if kind.is_namespaced}.values():
         keys = RangeRequest(range=KeyRange.prefix(kind.key(namespace, "")), keys_only=True)
         for row in (await store.range(keys)).kvs:
             try:
                 await delete(kind, kind.identity(row.key)[1])
-            except Refused as error:
+            except StatusError as error:
                 if error.reason != "NotFound":
                     rejections.append(error)
     if rejections:

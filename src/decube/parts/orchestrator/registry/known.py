@@ -18,9 +18,10 @@ from decube.store.types import KeyRange, RangeRequest, Revision
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.webhooks.destinations import PodTunnels
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.parts.orchestrator.registry.selection import View
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
@@ -30,11 +31,11 @@ _LOOK_S: Final = 0.05
 _KEY: Final = attrgetter("key")
 
 
-class Known:
+class Listers:
     """Finds objects in the caches of a server. Callers do not modify them."""
 
     def __init__(
-        self, store: Store, feeds: Feeds, clock: Clock, tunnels: PodTunnels | None = None
+        self, store: Store, feeds: WatchCaches, clock: Clock, tunnels: PodTunnels | None = None
     ) -> None:
         """With `tunnels`, webhooks in pods are called through the agents of their nodes."""
         self.tunnels = tunnels

@@ -9,7 +9,7 @@ import msgspec
 from decube.kit.errors import Compacted, Invalid
 from decube.model.metadata import ResourceVersion
 from decube.objects.continue_token import Position, listing_digest, read_token, write_token
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.registry.selection import Selection, view_of
 from decube.parts.orchestrator.registry.unreadable import unreadable_reason
 from decube.store.pages import next_page_keys
@@ -64,7 +64,7 @@ class Listing:
     def __init__(
         self, store: Store, kind: ResourceKind, query: ListQuery, cache: Cache[View] | None = None
     ) -> None:
-        """Read the token of the query. Raises `Refused`.
+        """Read the token of the query. Raises `StatusError`.
 
         Rows that the `cache` of the kind has are not checked again.
         """
@@ -91,7 +91,7 @@ class Listing:
             self._keys = KeyRange(last + b"\0", self._keys.end)
 
     async def next(self) -> list[KeyValue]:
-        """Return the next rows: about `PIECE_BYTES`, or fewer at the end. Raises `Refused`."""
+        """Return the next rows: about `PIECE_BYTES`, or fewer at the end. Raises `StatusError`."""
         rows: list[KeyValue] = []
         size = 0
         while size < PIECE_BYTES and not self.is_complete:
@@ -161,18 +161,18 @@ class Listing:
         self._keys_max = next_page_keys(found.kvs, PIECE_BYTES)
         return found
 
-    def _expired(self) -> Refused:
+    def _expired(self) -> StatusError:
         """Return the refusal of a revision without history, with a token for the rest as it is."""
         if self._position is None:
-            return Refused("Expired", _REVISION_GONE)
-        refused = Refused("Expired", _HISTORY_GONE)
+            return StatusError("Expired", _REVISION_GONE)
+        refused = StatusError("Expired", _HISTORY_GONE)
         latest = Position(ResourceVersion(LATEST), self._position.last_key)
         refused.metadata["continue"] = write_token(latest, self._digest)
         return refused
 
 
 async def read_page(store: Store, kind: ResourceKind, query: ListQuery) -> Page:
-    """Read a list completely. Raises `Refused`."""
+    """Read a list completely. Raises `StatusError`."""
     listing = Listing(store, kind, query)
     rows: list[KeyValue] = []
     while not listing.is_complete:

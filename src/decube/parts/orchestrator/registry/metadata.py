@@ -6,13 +6,14 @@ import secrets
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.errors import bad_request, invalid
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE, Causes
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.registry import formats
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
 ORPHAN: Final = "orphan"
 FOREGROUND: Final = "foregroundDeletion"
@@ -73,7 +74,10 @@ def carry_over(metadata: dict[str, Any], before: dict[str, Any]) -> None:
 
 
 def check_metadata(
-    kind: ResourceKind, metadata: dict[str, Any], check_name: Callable[[str], str], causes: Causes
+    kind: ResourceKind,
+    metadata: dict[str, Any],
+    check_name: Callable[[str], str],
+    causes: FieldErrors,
 ) -> None:
     """Check the metadata of an object."""
     name = metadata.get("name", "")
@@ -102,17 +106,17 @@ def check_metadata(
 
 
 def refuse_invalid(
-    kind: ResourceKind, item: Object, check_name: Callable[[str], str], causes: Causes
+    kind: ResourceKind, item: Object, check_name: Callable[[str], str], causes: FieldErrors
 ) -> None:
     """Check the metadata, and raise `Refused` if that or anything before found a cause."""
-    all_causes = Causes()
+    all_causes = FieldErrors()
     check_metadata(kind, item["metadata"], check_name, all_causes)
     all_causes += causes
     if all_causes:
         raise invalid(kind, item["metadata"].get("name", ""), all_causes)
 
 
-def check_labels(labels: dict[str, str] | None, field: str, causes: Causes) -> None:
+def check_labels(labels: dict[str, str] | None, field: str, causes: FieldErrors) -> None:
     """Check labels, or the ones that a selector wants."""
     for key, value in (labels or {}).items():
         if fault := formats.qualified_name(key):
@@ -121,7 +125,7 @@ def check_labels(labels: dict[str, str] | None, field: str, causes: Causes) -> N
             causes.invalid(field, value, fault)
 
 
-def _check_owners(owners: list[dict[str, Any]] | tuple[()], causes: Causes) -> None:
+def _check_owners(owners: list[dict[str, Any]] | tuple[()], causes: FieldErrors) -> None:
     controller = ""
     for number, owner in enumerate(owners):
         field = f"metadata.ownerReferences[{number}]"
@@ -142,7 +146,7 @@ def _check_owners(owners: list[dict[str, Any]] | tuple[()], causes: Causes) -> N
             controller = named
 
 
-def check_change(metadata: dict[str, Any], before: dict[str, Any], causes: Causes) -> None:
+def check_change(metadata: dict[str, Any], before: dict[str, Any], causes: FieldErrors) -> None:
     """Check what cannot change."""
     for name in ("uid", "name", "namespace"):
         if metadata.get(name) != before.get(name):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import LEASES
 from decube.store.delegating import DelegatingStore
 from decube.store.types import KeyRange, RangeRequest
 
@@ -22,12 +22,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, RangeResult
 
-LEASES: Final = kind_of("coordination.k8s.io/v1", "Lease")
 NAMESPACE: Final = "kube-node-lease"
 _ROOT: Final = LEASES.key(NAMESPACE, "")
 RENEW_TIME: Final = b'"renewTime":"'

@@ -10,7 +10,7 @@ from decube.parts.orchestrator.registry.records import ROOT
 from decube.store.types import LATEST, KeyRange, RangeRequest, RangeResult, Revision
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.feeds import Feed
+    from decube.parts.orchestrator.registry.feeds import WatchCache
     from decube.parts.orchestrator.registry.listing import ListQuery
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _BEHIND_S_MAX: Final = 1.0
 
 
-def listing_of(store: Store, feed: Feed, query: ListQuery) -> Listing:
+def listing_of(store: Store, feed: WatchCache, query: ListQuery) -> Listing:
     """Return the list of a query. Raises `Refused` for a wrong token."""
     is_new = query.revision == LATEST and not query.token
     if is_new and feed.kind.root == ROOT and query.selection.value_of("spec.nodeName"):
@@ -29,7 +29,7 @@ def listing_of(store: Store, feed: Feed, query: ListQuery) -> Listing:
 class _NodeListing(Listing):
     """Finds the pods in the cache, once it has all that was written before the request."""
 
-    def __init__(self, store: Store, feed: Feed, query: ListQuery) -> None:
+    def __init__(self, store: Store, feed: WatchCache, query: ListQuery) -> None:
         super().__init__(store, feed.kind, query, feed.cache)
         self._cache = feed.cache
         self._node = query.selection.value_of("spec.nodeName")

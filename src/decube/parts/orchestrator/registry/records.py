@@ -17,7 +17,7 @@ import msgspec
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 ROOT: Final = "/decube/pods/"

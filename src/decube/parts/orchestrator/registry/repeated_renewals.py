@@ -10,12 +10,13 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.schema.values import PLAIN, WrongType
-from decube.parts.orchestrator.registry.node_leases import LEASES, RENEW_TIME
+from decube.parts.orchestrator.registry.node_leases import RENEW_TIME
 from decube.parts.orchestrator.registry.rows import decode
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.node_leases import NodeLeases
     from decube.parts.orchestrator.registry.options import WriteOptions
 

@@ -16,9 +16,9 @@ from __future__ import annotations
 import uuid
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.errors import Refused, internal_error, invalid
-from decube.parts.orchestrator.model.field_errors import Causes
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import NODES, SERVICES
 from decube.parts.orchestrator.registry.address_objects import (
     address_key,
     put_address,
@@ -29,13 +29,12 @@ from decube.parts.orchestrator.registry.swapping import NOTHING, Besides, is_at
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.number_ranges import NumberRange
     from decube.store.protocol import Store
     from decube.store.types import Operation
 
-SERVICES: Final = kind_of("v1", "Service")
-NODES: Final = kind_of("v1", "Node")
 _ROOT: Final = "/decube/kubernetes/reserved/"
 _NEW_MAX: Final = 118
 """The reservations of one write: etcd allows 128 operations in a transaction."""
@@ -47,7 +46,7 @@ async def reserve(
     """Return a Service with all its numbers, and what else its transaction must do.
 
     Other kinds stay as they are. With `is_sure`, the reservations of others are read before. Raises
-    `Refused`.
+    `StatusError`.
     """
     if kind is NODES:
         return item, _range_of_pods(item, before)
@@ -71,7 +70,9 @@ async def reserve(
 
 def _limit(reservations: int) -> None:
     if reservations > _NEW_MAX:
-        raise Refused("BadRequest", f"a Service can have at most {_NEW_MAX} new or old node ports")
+        raise StatusError(
+            "BadRequest", f"a Service can have at most {_NEW_MAX} new or old node ports"
+        )
 
 
 def released(kind: ResourceKind, item: Object) -> Besides:
@@ -162,7 +163,7 @@ class _Search:
         self._start = uuid.UUID(item["metadata"]["uid"]).int
 
     def fill(self, *, is_new: bool) -> None:
-        """Reserve all numbers. Raises `Refused`."""
+        """Reserve all numbers. Raises `StatusError`."""
         spec = self.item["spec"]
         if spec["type"] == "ExternalName":
             return
@@ -231,7 +232,7 @@ class _Search:
         return ""
 
     def _any(self, numbers: NumberRange, fault: str) -> str:
-        """Reserve a free number. Raises `Refused`."""
+        """Reserve a free number. Raises `StatusError`."""
         text = numbers.free(self._start, self._taken | self._own | self.new)
         if text is None:
             raise internal_error(fault)
@@ -239,6 +240,6 @@ class _Search:
         return text
 
     def _refuse(self, field: str, value: object, text: str) -> None:
-        causes = Causes()
+        causes = FieldErrors()
         causes.invalid(field, value, text)
         raise invalid(SERVICES, self._name, causes)

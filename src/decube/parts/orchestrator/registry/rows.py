@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import Refused, not_found
+from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.model.schema.reading import Unknown
 from decube.parts.orchestrator.registry import autoscaler_versions, event_versions, records
@@ -22,7 +22,8 @@ from decube.parts.orchestrator.registry.unreadable import require_readable
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
@@ -67,9 +68,9 @@ def encode_change(kind: ResourceKind, item: Object, row: KeyValue, now: str = ""
 
 
 def limited(value: bytes) -> bytes:
-    """Return the value of a row if it is not too large. Raises `Refused`."""
+    """Return the value of a row if it is not too large. Raises `StatusError`."""
     if len(value) > _BYTES_MAX:
-        raise Refused(
+        raise StatusError(
             "RequestEntityTooLarge",
             f"the object has {len(value)} bytes, at most {_BYTES_MAX} are allowed",
         )
@@ -116,14 +117,14 @@ def _has_defaults(kind: ResourceKind) -> bool:
 
 
 async def read_row(store: Store, kind: ResourceKind, namespace: str, name: str) -> KeyValue:
-    """Read the row of an object. Raises `Refused`, also for an unreadable one."""
+    """Read the row of an object. Raises `StatusError`, also for an unreadable one."""
     return require_readable(kind, await read_unchecked_row(store, kind, namespace, name))
 
 
 async def read_unchecked_row(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
-    """Read a row that can be unreadable. Raises `Refused`."""
+    """Read a row that can be unreadable. Raises `StatusError`."""
     found = await store.range(RangeRequest(range=KeyRange(kind.key(namespace, name))))
     if not found.kvs:
         raise not_found(kind, name)

@@ -11,7 +11,7 @@ from decube.model.label_selector import LabelSelector
 from decube.parts.orchestrator.registry.custom.scales import parts_of_scale, with_replicas
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.types import CustomType
 
 _FACTS: Final = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")

@@ -13,11 +13,10 @@ import msgspec
 from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
-from decube.parts.orchestrator.model.field_errors import Causes
-from decube.parts.orchestrator.model.kinds import built_in_kinds
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import PRIORITY_CLASSES, RESOURCE_QUOTAS, built_in_kinds
 from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.admission.nodes import check_node
-from decube.parts.orchestrator.registry.admission.priorities import CLASSES
 from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
 from decube.parts.orchestrator.registry.admission.reviews import Reviews
 from decube.parts.orchestrator.registry.batches import change_many
@@ -35,10 +34,9 @@ from decube.parts.orchestrator.registry.full_store import (
 from decube.parts.orchestrator.registry.metadata import carry_over, check_change, refuse_invalid
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions, options_object
 from decube.parts.orchestrator.registry.patches.managed.tracking import is_unchanged, track_update
-from decube.parts.orchestrator.registry.quotas.usage import QUOTAS
 from decube.parts.orchestrator.registry.reservations import released, reserve
 from decube.parts.orchestrator.registry.rows import decode, encode_change, limited, read_row
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_VALUES
 from decube.parts.orchestrator.registry.swapping import Besides, swap
 from decube.parts.orchestrator.registry.unreadable import require_readable
@@ -51,9 +49,10 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.batches import Update
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
     from decube.parts.orchestrator.registry.node_leases import NodeLeases
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, Revision
@@ -65,14 +64,14 @@ _PERMANENT: Final = {
         for name in ("default", "kube-public", "kube-system")
     },
     **{
-        (CLASSES.title, name): "this is a system priority class and cannot be deleted"
+        (PRIORITY_CLASSES.title, name): "this is a system priority class and cannot be deleted"
         for name in SYSTEM_VALUES
     },
 }
 _SERVER: Final = WriteOptions()
 
 
-class Resources:
+class Registry:
     """The objects of the Kubernetes API."""
 
     def __init__(
@@ -81,7 +80,7 @@ class Resources:
         clock: Clock,
         ids: Ids,
         leases: NodeLeases | None = None,
-        known: Known | None = None,
+        known: Listers | None = None,
     ) -> None:
         self._store = store
         self._leases = leases
@@ -204,7 +203,7 @@ class Resources:
             if self._known is not None and isinstance(found, int):
                 self._known.note(kind, found)
                 if charge.compares:
-                    self._known.note(QUOTAS, found)
+                    self._known.note(RESOURCE_QUOTAS, found)
         return found
 
     async def delete(
@@ -329,7 +328,7 @@ async def _changed(
 
 def _default_update(request: AdmissionRequest, now: str) -> None:
     """Make the object of an update what admission sees."""
-    after, before, rules = request.item or {}, request.old or {}, rules_of(request.kind)
+    after, before, rules = request.item or {}, request.old or {}, strategy_of(request.kind)
     carry_over(after["metadata"], before["metadata"])
     rules.default(after)
     if request.client.subresource == "status":
@@ -339,7 +338,7 @@ def _default_update(request: AdmissionRequest, now: str) -> None:
 
 def _validate_update(request: AdmissionRequest, *, is_mutated: bool) -> None:
     """Complete the object of an update after admission, and validate it. Raises `Refused`."""
-    after, before, rules = request.item or {}, request.old or {}, rules_of(request.kind)
+    after, before, rules = request.item or {}, request.old or {}, strategy_of(request.kind)
     subresource = request.client.subresource
     if subresource != "status":
         if subresource:
@@ -350,7 +349,7 @@ def _validate_update(request: AdmissionRequest, *, is_mutated: bool) -> None:
             after["metadata"]["generation"] = before["metadata"].get("generation", 0) + 1
     elif is_mutated:
         rules.prepare_status(after, before)
-    causes = Causes()
+    causes = FieldErrors()
     check_change(after["metadata"], before["metadata"], causes)
     if subresource == "status":
         rules.check_status(after, before, causes)

@@ -16,7 +16,7 @@ import msgspec
 
 from decube.kit.errors import Corrupt
 from decube.kit.escaping import escaped
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.model.schema.stored_types import stored_type
 from decube.parts.orchestrator.model.schema.types import META, type_of
@@ -62,9 +62,9 @@ def check_row(row: KeyValue) -> None:
 
 
 def require_readable(kind: ResourceKind, row: KeyValue) -> KeyValue:
-    """Return a row that a request needs. Raises `Refused` if it is unreadable."""
+    """Return a row that a request needs. Raises `StatusError` if it is unreadable."""
     if reason := unreadable_reason(row):
-        raise Refused("InternalError", describe(kind, row.key, reason))
+        raise StatusError("InternalError", describe(kind, row.key, reason))
     return row
 
 

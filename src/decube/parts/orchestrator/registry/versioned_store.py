@@ -20,16 +20,17 @@ from decube.store.types import Put, RangeResult, Txn, TxnResult
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.conversion import Converter
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, OperationResult, RangeRequest
 
 _KINDS_MAX: Final = 1024
 
 
-def store_of(store: Store, kind: ResourceKind, known: Known | None) -> Store:
+def store_of(store: Store, kind: ResourceKind, known: Listers | None) -> Store:
     """Return a store that has the objects of a kind in its version."""
     if known is None or kind.custom is None or kind.custom.conversion is None:
         return store

@@ -9,7 +9,8 @@ import msgspec
 from decube.kit.offload import LARGE, offload, weigh
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
 _DEFINITIONS: Final = "customresourcedefinitions"
 _encode = msgspec.json.Encoder().encode

@@ -20,13 +20,12 @@ from decube.parts.orchestrator.scheduler.volumes import Volumes
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler.demands import Demand
     from decube.parts.orchestrator.scheduler.nodes import Numbers
     from decube.parts.orchestrator.scheduler.stored import Port
 
 _ROWS_KEPT: Final = 1000
-Place = tuple[str, str]
-"""The namespace and name of a pod."""
 
 
 class Placed(NamedTuple):
@@ -49,8 +48,8 @@ class Cluster:
     def __init__(self) -> None:
         self.nodes = NodeTable()
         self.tallies = Tallies(self.nodes)
-        self.pods: dict[Place, Placed] = {}
-        self.on_node: dict[str, dict[Place, Placed]] = {}
+        self.pods: dict[ObjectKey, Placed] = {}
+        self.on_node: dict[str, dict[ObjectKey, Placed]] = {}
         self.priorities: Counter[int] = Counter()
         self.freed = 0
         self.changes = 0
@@ -63,7 +62,7 @@ class Cluster:
         self.ports: dict[tuple[str, int], dict[int, list[str]]] = {}
         """The addresses at which each port is in use, by row."""
 
-    def place(self, place: Place, pod: Placed) -> None:
+    def place(self, place: ObjectKey, pod: Placed) -> None:
         """Count a pod on its node, instead of where it was before."""
         before = self.pods.get(place)
         if before is not None and before[:3] == pod[:3]:
@@ -74,7 +73,7 @@ class Cluster:
         self.pods[place] = self.on_node.setdefault(pod.node, {})[place] = pod
         self._count(pod, 1)
 
-    def remove(self, place: Place) -> Placed | None:
+    def remove(self, place: ObjectKey) -> Placed | None:
         """Count a pod no more, and return it."""
         pod = self.pods.pop(place, None)
         if pod is not None:

@@ -7,7 +7,18 @@ from typing import TYPE_CHECKING, Final, Literal, TypeVar
 import msgspec
 import structlog
 
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    CSI_DRIVERS,
+    CSI_NODES,
+    CSI_STORAGE_CAPACITIES,
+    NAMESPACES,
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    POD_DISRUPTION_BUDGETS,
+    PODS,
+    STORAGE_CLASSES,
+)
 from decube.parts.orchestrator.scheduler.budgets import Budget
 from decube.parts.orchestrator.scheduler.cluster import Placed
 from decube.parts.orchestrator.scheduler.demands import Demands
@@ -25,22 +36,20 @@ from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.scheduler.cluster import Cluster, Place
+    from decube.parts.orchestrator.model.metadata import ObjectKey
+    from decube.parts.orchestrator.scheduler.cluster import Cluster
     from decube.parts.orchestrator.scheduler.queue import Queue
     from decube.store.types import KeyValue
 
-PODS: Final = kind_of("v1", "Pod")
-NODES: Final = kind_of("v1", "Node")
-NAMESPACES: Final = kind_of("v1", "Namespace")
-CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
-VOLUMES: Final = kind_of("v1", "PersistentVolume")
-CLASSES: Final = kind_of("storage.k8s.io/v1", "StorageClass")
-CSI_NODES: Final = kind_of("storage.k8s.io/v1", "CSINode")
-DRIVERS: Final = kind_of("storage.k8s.io/v1", "CSIDriver")
-CAPACITIES: Final = kind_of("storage.k8s.io/v1", "CSIStorageCapacity")
-BUDGETS: Final = kind_of("policy/v1", "PodDisruptionBudget")
-_STORAGE: Final = (CLASSES, VOLUMES, CLAIMS, CSI_NODES, DRIVERS, CAPACITIES)
-KINDS: Final = (NAMESPACES, BUDGETS, *_STORAGE, NODES, PODS)
+_STORAGE: Final = (
+    STORAGE_CLASSES,
+    PERSISTENT_VOLUMES,
+    PERSISTENT_VOLUME_CLAIMS,
+    CSI_NODES,
+    CSI_DRIVERS,
+    CSI_STORAGE_CAPACITIES,
+)
+KINDS: Final = (NAMESPACES, POD_DISRUPTION_BUDGETS, *_STORAGE, NODES, PODS)
 SCHEDULER: Final = "default-scheduler"
 _FINISHED: Final = ("Succeeded", "Failed")
 _POD: Final = msgspec.json.Decoder(Pod)
@@ -71,7 +80,7 @@ class Follower:
         self._cluster = cluster
         self._queue = queue
         self._demands = Demands()
-        self.assumed: dict[Place, int] = {}
+        self.assumed: dict[ObjectKey, int] = {}
 
     def apply(self, kind: ResourceKind, key: bytes, row: KeyValue | None) -> None:
         """Apply the new version of an object; None if it is gone. A malformed one is skipped."""
@@ -81,7 +90,7 @@ class Follower:
                 self._set_pod(place, row)
             elif kind is NODES:
                 self._set_node(place[1], row)
-            elif kind is BUDGETS:
+            elif kind is POD_DISRUPTION_BUDGETS:
                 budgets = self._cluster.budgets
                 set_or_remove(budgets, place, None if row is None else _BUDGET.decode(row.value))
             elif kind in _STORAGE:
@@ -95,18 +104,18 @@ class Follower:
         else:
             self._status.record_success((kind.resource, *place))
 
-    def _set_storage(self, kind: ResourceKind, place: Place, row: KeyValue | None) -> None:
+    def _set_storage(self, kind: ResourceKind, place: ObjectKey, row: KeyValue | None) -> None:
         known, value = self._cluster.volumes, None if row is None else row.value
         known.version += 1
-        if kind is CLAIMS:
+        if kind is PERSISTENT_VOLUME_CLAIMS:
             set_or_remove(known.claims, place, value and _CLAIM.decode(value))
-        elif kind is VOLUMES:
+        elif kind is PERSISTENT_VOLUMES:
             set_or_remove(known.volumes, place[1], value and _VOLUME.decode(value))
         elif kind is CSI_NODES:
             set_or_remove(known.csi_nodes, place[1], value and _CSI_NODE.decode(value))
-        elif kind is DRIVERS:
+        elif kind is CSI_DRIVERS:
             set_or_remove(known.drivers, place[1], value and _DRIVER.decode(value))
-        elif kind is CAPACITIES:
+        elif kind is CSI_STORAGE_CAPACITIES:
             set_or_remove(known.capacities, place, value and _CAPACITY.decode(value))
         else:
             set_or_remove(known.classes, place[1], value and _CLASS.decode(value))
@@ -117,7 +126,7 @@ class Follower:
         else:
             self._cluster.nodes.set(_NODE.decode(row.value))
 
-    def _set_pod(self, place: Place, row: KeyValue | None) -> None:
+    def _set_pod(self, place: ObjectKey, row: KeyValue | None) -> None:
         pod = None if row is None else _POD.decode(row.value)
         if row is None or pod is None or not _is_active(pod):
             self.assumed.pop(place, None)

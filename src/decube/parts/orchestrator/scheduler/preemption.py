@@ -12,7 +12,8 @@ from decube.parts.orchestrator.scheduler.filters import judge, lack_of
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from decube.parts.orchestrator.scheduler.cluster import Cluster, Place, Placed
+    from decube.parts.orchestrator.model.metadata import ObjectKey
+    from decube.parts.orchestrator.scheduler.cluster import Cluster, Placed
     from decube.parts.orchestrator.scheduler.demands import Demand
     from decube.parts.orchestrator.scheduler.filters import Verdict
 
@@ -22,7 +23,7 @@ _TRIALS_MAX: Final = 20
 """The nodes to try if all filters have to run for each pod on them."""
 NOT_HELPFUL: Final = "Preemption is not helpful for scheduling"
 NO_VICTIMS: Final = "No preemption victims found for incoming pod"
-Victims = list[tuple["Place", "Placed"]]
+Victims = list[tuple["ObjectKey", "Placed"]]
 
 
 class Preemption(NamedTuple):
@@ -43,7 +44,7 @@ def preempt(cluster: Cluster, demand: Demand, verdict: Verdict) -> Preemption:
     if not cluster.has_less_important(demand):
         reasons[NO_VICTIMS] = len(resolvable)
         return Preemption("", [], +reasons)
-    found: list[tuple[str, Victims, set[Place]]] = []
+    found: list[tuple[str, Victims, set[ObjectKey]]] = []
     needs_only_room = _needs_only_room(cluster, demand)
     tried_max = len(resolvable) if needs_only_room else _TRIALS_MAX
     for row in resolvable[:tried_max]:
@@ -121,7 +122,7 @@ def _victims_by_trial(
     return victims, verdict.reasons_at(row)
 
 
-def _cost(victims: Victims, protected: Collection[Place]) -> tuple[int, int, int, int, str]:
+def _cost(victims: Victims, protected: Collection[ObjectKey]) -> tuple[int, int, int, int, str]:
     """Return how bad it is to delete some pods: the lowest is best.
 
     Of nodes that are equal otherwise, the one whose most important pod started last is best.

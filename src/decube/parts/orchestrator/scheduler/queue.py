@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.scheduler.cluster import Place
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler.demands import Demand
     from decube.store.types import KeyValue
 
@@ -31,7 +31,7 @@ _PARKED_S_MAX: Final = 300.0
 class Waiting:
     """A pod without a node. `row` is its last known version, `message` why it waits."""
 
-    place: Place
+    place: ObjectKey
     uid: str
     demand: Demand
     row: KeyValue
@@ -46,10 +46,10 @@ class Queue:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._pods: dict[Place, Waiting] = {}
+        self._pods: dict[ObjectKey, Waiting] = {}
         self._ready: list[tuple[int, str, int, Waiting]] = []
         self._later: list[tuple[float, int, Waiting]] = []
-        self._parked: dict[Place, Waiting] = {}
+        self._parked: dict[ObjectKey, Waiting] = {}
         self._arrivals = itertools.count()
         self._woken_s = clock.monotonic_s()
 
@@ -63,7 +63,7 @@ class Queue:
         self._pods[pod.place] = pod
         self._push(pod)
 
-    def remove(self, place: Place) -> None:
+    def remove(self, place: ObjectKey) -> None:
         """Forget a pod."""
         self._pods.pop(place, None)
         self._parked.pop(place, None)

@@ -10,9 +10,10 @@ import structlog
 
 from decube.kit.errors import Compacted
 from decube.kit.portions import in_portions
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.event_recording import EventRecorder
 from decube.parts.orchestrator.scheduler.cluster import Cluster
-from decube.parts.orchestrator.scheduler.following import KINDS, PODS, SCHEDULER, Follower
+from decube.parts.orchestrator.scheduler.following import KINDS, SCHEDULER, Follower
 from decube.parts.orchestrator.scheduler.queue import Queue
 from decube.parts.orchestrator.scheduler.rounds import Decisions, Failure, Round
 from decube.parts.orchestrator.scheduler.writing import Writer
@@ -23,8 +24,8 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.scheduler.queue import Waiting
     from decube.store.types import Revision
 
@@ -39,8 +40,8 @@ class Scheduler:
 
     def __init__(
         self,
-        resources: Resources,
-        feeds: Feeds,
+        resources: Registry,
+        feeds: WatchCaches,
         clock: Clock,
         status: ControllerStatus | None = None,
     ) -> None:
@@ -67,7 +68,7 @@ class _Session:
     """The scheduler while it sees all changes."""
 
     def __init__(
-        self, feeds: Feeds, clock: Clock, writer: Writer, status: ControllerStatus
+        self, feeds: WatchCaches, clock: Clock, writer: Writer, status: ControllerStatus
     ) -> None:
         self._status = status
         status.failing.clear()

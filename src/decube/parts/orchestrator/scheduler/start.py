@@ -13,15 +13,15 @@ from decube.parts.orchestrator.model.kinds import kind_of
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
     from decube.parts.orchestrator.registry.selection import View
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 
 
 async def run_scheduler(
-    resources: Resources,
-    feeds: Feeds,
+    resources: Registry,
+    feeds: WatchCaches,
     clock: Clock,
     status: ControllerStatus | None = None,
 ) -> None:

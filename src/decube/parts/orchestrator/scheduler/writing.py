@@ -9,22 +9,22 @@ import structlog
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.provisioning import SELECTED_NODE
 from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, Update
 from decube.parts.orchestrator.registry.binding import bound, refusal
-from decube.parts.orchestrator.registry.event_recording import Note, Reference
+from decube.parts.orchestrator.registry.event_recording import Event, Reference
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.scheduler.following import CLAIMS, PODS, SCHEDULER, VOLUMES
+from decube.parts.orchestrator.scheduler.following import SCHEDULER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.event_recording import EventRecorder
-    from decube.parts.orchestrator.registry.service import Resources
-    from decube.parts.orchestrator.scheduler.cluster import Place
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.scheduler.queue import Waiting
     from decube.parts.orchestrator.scheduler.rounds import Failure
     from decube.parts.orchestrator.scheduler.volumes import Provision
@@ -35,7 +35,7 @@ _log = structlog.get_logger("decube.scheduler")
 class Writer:
     """Writes decisions. An error of the store is logged: the pods are tried again later."""
 
-    def __init__(self, resources: Resources, clock: Clock, events: EventRecorder) -> None:
+    def __init__(self, resources: Registry, clock: Clock, events: EventRecorder) -> None:
         self._resources = resources
         self._clock = clock
         self._events = events
@@ -50,14 +50,14 @@ class Writer:
         together = together and len(updates) <= AT_ONCE_MAX
         try:
             revisions = await self._resources.change_many(PODS, updates, together=together)
-        except (Refused, DecubeError) as error:
+        except (StatusError, DecubeError) as error:
             _log.warning("pods could not be bound", number=len(updates), error=str(error))
             return [0] * len(updates)
         for (pod, node), revision in zip(bindings, revisions, strict=True):
             if revision:
                 text = f"Successfully assigned {'/'.join(pod.place)} to {node}"
                 about = reference(pod.place, pod.uid)
-                self._events.record(Note(about, "Scheduled", text, "Binding"))
+                self._events.record(Event(about, "Scheduled", text, "Binding"))
         return revisions
 
     async def explain(self, failures: Sequence[Failure]) -> None:
@@ -67,7 +67,7 @@ class Writer:
             pod = failure.pod
             about = reference(pod.place, pod.uid)
             text = failure.message
-            self._events.record(Note(about, "FailedScheduling", text, "Scheduling", "Warning"))
+            self._events.record(Event(about, "FailedScheduling", text, "Scheduling", "Warning"))
             if failure.message != pod.message:
                 pod.message = failure.message
                 updates.append(Update(pod.row, _explanation(failure, now)))
@@ -77,7 +77,7 @@ class Writer:
                 for place, victim in failure.victims:
                     if not victim.demand.is_terminating:
                         await self._preempt(failure, place, victim.uid)
-        except (Refused, DecubeError) as error:
+        except (StatusError, DecubeError) as error:
             _log.warning("the state of waiting pods could not be written", error=str(error))
 
     async def provision(self, waiting: Sequence[tuple[Waiting, str, Sequence[Provision]]]) -> None:
@@ -86,7 +86,7 @@ class Writer:
             for one in provisions:
                 try:
                     await self._provision(pod.place[0], node, one)
-                except (Refused, DecubeError) as error:
+                except (StatusError, DecubeError) as error:
                     text = "a claim could not be bound"
                     _log.warning(text, claim=one.claim, volume=one.volume, error=str(error))
 
@@ -95,10 +95,13 @@ class Writer:
         if not provision.volume:
             selected = {SELECTED_NODE: node}
             await self._resources.update(
-                CLAIMS, place, lambda claim: _annotated(claim, selected), WriteOptions()
+                PERSISTENT_VOLUME_CLAIMS,
+                place,
+                lambda claim: _annotated(claim, selected),
+                WriteOptions(),
             )
             return
-        claim = await self._resources.get(CLAIMS, *place)
+        claim = await self._resources.get(PERSISTENT_VOLUME_CLAIMS, *place)
         reference = {
             "kind": "PersistentVolumeClaim",
             "apiVersion": "v1",
@@ -113,9 +116,11 @@ class Writer:
             volume = _annotated(volume, {"pv.kubernetes.io/bound-by-controller": "yes"})
             return {**volume, "spec": {**volume["spec"], "claimRef": reference}}
 
-        await self._resources.update(VOLUMES, ("", provision.volume), take, WriteOptions())
+        await self._resources.update(
+            PERSISTENT_VOLUMES, ("", provision.volume), take, WriteOptions()
+        )
 
-    async def _preempt(self, failure: Failure, place: Place, uid: str) -> None:
+    async def _preempt(self, failure: Failure, place: ObjectKey, uid: str) -> None:
         """Delete a pod to make room for another."""
         now, name = rfc3339(self._clock.now()), "/".join(place)
         target = {
@@ -134,14 +139,14 @@ class Writer:
             options = WriteOptions(manager="kube-scheduler", subresource="status")
             await self._resources.update(PODS, place, mark, options)
             await self._resources.delete(PODS, *place, DeleteOptions(preconditions={"uid": uid}))
-        except Refused as error:
+        except StatusError as error:
             _log.info("a pod was not preempted", pod=name, error=error.message)
             return
         text = f"Preempted by pod {failure.pod.uid} on node {failure.nominated}"
-        self._events.record(Note(reference(place, uid), "Preempted", text, "Preempting"))
+        self._events.record(Event(reference(place, uid), "Preempted", text, "Preempting"))
 
 
-def reference(place: Place, uid: str) -> Reference:
+def reference(place: ObjectKey, uid: str) -> Reference:
     """Return the pod that an event is about."""
     return Reference("v1", "Pod", *place, uid)
 

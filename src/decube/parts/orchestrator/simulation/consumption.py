@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.quantities import parse_quantity
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PREFIX: Final = "simulation.decube.io/"
 _WINDOW_S: Final = 1

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.client.kubernetes.following import Key
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ALL: Final = "0.0.0.0"  # noqa: S104 - in a comparison
 _Port = tuple[int, str, int]

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.simulated import PROVIDER
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 NODES_MAX: Final = 32_000
 """Each node has 254 addresses for pods in 10.128.0.0/9."""

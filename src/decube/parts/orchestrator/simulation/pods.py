@@ -30,7 +30,7 @@ from decube.parts.orchestrator.simulation.statuses import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.simulation.statuses import Host
 
 _PREFIX: Final = "simulation.decube.io/"

@@ -11,7 +11,7 @@ import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 MOMENT_S: Final = 1.0
 """How long a short program runs. Real containers need about this time too."""

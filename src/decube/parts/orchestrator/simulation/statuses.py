@@ -10,7 +10,7 @@ from decube.parts.orchestrator.model.conditions import pod_condition, with_condi
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _KEPT: Final = ("qosClass", "resourceClaimStatuses", "conditions", "startTime")
 State = dict[str, Any]

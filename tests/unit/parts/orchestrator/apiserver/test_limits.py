@@ -10,7 +10,7 @@ from tests.support.stores import embedded
 
 from decube.parts.orchestrator.apiserver.answers import refusal
 from decube.parts.orchestrator.apiserver.limits import Limit, Limits
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 
 PODS = "/api/v1/pods"
 
@@ -20,14 +20,17 @@ def test_requests_above_a_limit_are_refused_until_others_end() -> None:
     limit = Limit("lists", running_max=3, of_user_max=2)
     with limit.running("a"):
         with limit.running("a"):
-            with pytest.raises(Refused, match='"a" runs 2 lists') as refused, limit.running("a"):
+            with (
+                pytest.raises(StatusError, match='"a" runs 2 lists') as refused,
+                limit.running("a"),
+            ):
                 pass
             answer = refusal(refused.value)
             assert answer.status == 429
             assert (b"retry-after", b"1") in answer.headers
             with (
                 limit.running("b"),
-                pytest.raises(Refused, match="runs 3 lists"),
+                pytest.raises(StatusError, match="runs 3 lists"),
                 limit.running("c"),
             ):
                 pass

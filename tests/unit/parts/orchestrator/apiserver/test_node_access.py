@@ -7,10 +7,13 @@ from tests.support.controllers import cluster
 from decube.access.users import User
 from decube.parts.orchestrator.apiserver.node_access import NodeAccess
 from decube.parts.orchestrator.apiserver.request import Target
-from decube.parts.orchestrator.controllers.volume_attachments import ATTACHMENTS
-from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.admission.storage import CLAIMS, VOLUMES
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTACHMENTS,
+    kind_of,
+)
 
 SECRETS = kind_of("v1", "Secret")
 COMMON = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
@@ -32,17 +35,21 @@ async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() 
         }
         size = {"storage": "1Gi"}
         volume = {"spec": {**COMMON, "capacity": size, "csi": source}}
-        await running.create(VOLUMES, {"metadata": {"name": "disk", "namespace": ""}, **volume})
+        await running.create(
+            PERSISTENT_VOLUMES, {"metadata": {"name": "disk", "namespace": ""}, **volume}
+        )
         claim = {**COMMON, "resources": {"requests": size}, "volumeName": "disk"}
-        await running.create(CLAIMS, {"metadata": {"name": "data"}, "spec": claim})
+        await running.create(
+            PERSISTENT_VOLUME_CLAIMS, {"metadata": {"name": "data"}, "spec": claim}
+        )
         spec = {
             "nodeName": "a",
             "containers": [{"name": "main", "image": "any"}],
             "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
         }
         await running.create(PODS, {"metadata": {"name": "web"}, "spec": spec})
-        await running.until(lambda: running.all(ATTACHMENTS), "the volume is attached")
-        attachment = running.all(ATTACHMENTS)[0]["metadata"]["name"]
+        await running.until(lambda: running.all(VOLUME_ATTACHMENTS), "the volume is attached")
+        attachment = running.all(VOLUME_ATTACHMENTS)[0]["metadata"]["name"]
         access = NodeAccess(running.feeds)
 
         def allowed(node: str) -> list[str]:
@@ -50,7 +57,9 @@ async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() 
                 Target(SECRETS, "get", "storage", name)
                 for name in ("stage", "publish", "controller")
             ]
-            targets += [Target(ATTACHMENTS, verb, name=attachment) for verb in ("get", "update")]
+            targets += [
+                Target(VOLUME_ATTACHMENTS, verb, name=attachment) for verb in ("get", "update")
+            ]
             return [
                 f"{one.verb} {one.kind.resource} {one.name}"
                 for one in targets

@@ -9,7 +9,7 @@ from tests.support.api_servers import OwnApi, Request
 from tests.support.stores import embedded
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 NETWORKING = "/apis/networking.k8s.io/v1"
 

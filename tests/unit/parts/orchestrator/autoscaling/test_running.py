@@ -11,18 +11,24 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.autoscaling.running import AUTOSCALERS, Autoscaling
-from decube.parts.orchestrator.controllers.deployments import DEPLOYMENTS
-from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.model.kinds import Object, ResourceKind, kind_of
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.autoscaling.running import Autoscaling
+from decube.parts.orchestrator.model.kinds import (
+    DEPLOYMENTS,
+    HORIZONTAL_POD_AUTOSCALERS,
+    PODS,
+    ResourceKind,
+    kind_of,
+)
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.usage.reports import Usage, read_reports
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.model.metadata import Object
 
 PLACE = ("default", "web")
 LABELS = {"app": "web"}
@@ -32,7 +38,7 @@ CONTAINER = {"name": "a", "image": "a", "resources": {"requests": {"cpu": "1"}}}
 class Scene:
     """A Deployment with an autoscaler, on a manual clock."""
 
-    def __init__(self, resources: Resources, feeds: Feeds, clock: ManualClock) -> None:
+    def __init__(self, resources: Registry, feeds: WatchCaches, clock: ManualClock) -> None:
         self.resources = resources
         self.feeds = feeds
         self.clock = clock
@@ -61,10 +67,10 @@ class Scene:
     async def look(self) -> Object:
         """Let the autoscaler look at its workload, and return it."""
         newest = Revision(await self.resources.revision())
-        for kind in (PODS, AUTOSCALERS):
+        for kind in (PODS, HORIZONTAL_POD_AUTOSCALERS):
             await self.feeds.of(kind).cache.wait_until(newest)
         assert await self.autoscaling.reconcile(PLACE) == 15
-        return await self.resources.get(AUTOSCALERS, *PLACE)
+        return await self.resources.get(HORIZONTAL_POD_AUTOSCALERS, *PLACE)
 
     async def size(self) -> int:
         found: int = (await self.resources.get(DEPLOYMENTS, *PLACE))["spec"]["replicas"]
@@ -75,7 +81,7 @@ class Scene:
 async def scene(**spec: Any) -> AsyncIterator[Scene]:  # noqa: ANN401
     async with embedded() as store:
         clock = ManualClock()
-        resources, feeds = Resources(store, clock, SequentialIds()), Feeds(store)
+        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
         namespaces = kind_of("v1", "Namespace")
         await resources.create(namespaces, {"metadata": {"name": "default"}}, WriteOptions())
         found = Scene(resources, feeds, clock)
@@ -85,7 +91,9 @@ async def scene(**spec: Any) -> AsyncIterator[Scene]:  # noqa: ANN401
         await found.create(DEPLOYMENTS, "web", spec=wanted)
         target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
         await found.create(
-            AUTOSCALERS, "web", spec={"scaleTargetRef": target, "maxReplicas": 5, **spec}
+            HORIZONTAL_POD_AUTOSCALERS,
+            "web",
+            spec={"scaleTargetRef": target, "maxReplicas": 5, **spec},
         )
         yield found
         running.cancel()

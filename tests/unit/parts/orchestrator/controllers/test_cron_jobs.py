@@ -10,7 +10,7 @@ from tests.support.controllers import world_of
 
 from decube.parts.orchestrator.controllers.cron_jobs import SCHEDULED, CronJobs
 from decube.parts.orchestrator.controllers.plans import Change, Create, Plan, Remove
-from decube.parts.orchestrator.controllers.world import owner_reference
+from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 10, 2, 30, tzinfo=UTC)
@@ -40,7 +40,7 @@ def job(owner: Object, minute: int, end: str = "") -> Object:
             "namespace": "default",
             "uid": name,
             "annotations": {SCHEDULED: time},
-            "ownerReferences": [owner_reference(owner)],
+            "ownerReferences": [controller_reference(owner)],
         },
         "spec": {},
         "status": {"conditions": [{"type": end, **moment}] if end else []},
@@ -68,7 +68,7 @@ def test_only_the_latest_missed_time_is_made_up_for() -> None:
     (created,) = (step.item for step in found.steps if isinstance(step, Create))
     assert created["metadata"]["name"] == f"c-{MINUTE}"
     assert created["metadata"]["annotations"] == {SCHEDULED: "2026-01-01T10:02:00Z"}
-    assert found.again_s == 30
+    assert found.requeue_after_s == 30
 
 
 def test_a_time_has_one_job() -> None:

@@ -11,7 +11,7 @@ from tests.support.controllers import world_of
 from decube.parts.orchestrator.controllers.deployments import Deployments
 from decube.parts.orchestrator.controllers.plans import Change, Create, Plan
 from decube.parts.orchestrator.controllers.revisions import DESIRED, MAX, REVISION, new_set
-from decube.parts.orchestrator.controllers.world import owner_reference
+from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -47,7 +47,7 @@ def replica_set(owner: Object, size: int, available: int, revision: int) -> Obje
         "uid": item["metadata"]["name"],
         "generation": 1,
         "creationTimestamp": f"2026-01-01T00:00:{revision:02}Z",
-        "ownerReferences": [owner_reference(owner)],
+        "ownerReferences": [controller_reference(owner)],
         "annotations": numbers,
     }
     item["spec"]["replicas"] = size
@@ -139,7 +139,7 @@ def test_an_update_without_progress_fails_after_its_deadline() -> None:
     item = deployment()
     found = replica_set(item, 10, 8, 1)
     item["status"] = status_after(plan(item, found), item)
-    assert plan(item, found).again_s == 601
+    assert plan(item, found).requeue_after_s == 601
     late = plan(item, found, now=NOW + timedelta(seconds=601))
     assert reason(status_after(late, item)) == "ProgressDeadlineExceeded"
 

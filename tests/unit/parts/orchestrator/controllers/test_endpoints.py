@@ -11,10 +11,10 @@ from tests.support.controllers import world_of
 from decube.client.places import Place
 from decube.parts.orchestrator.controllers.api_service import ApiService
 from decube.parts.orchestrator.controllers.endpoint_mirrors import EndpointMirrors
-from decube.parts.orchestrator.controllers.endpoint_slices import SLICES
-from decube.parts.orchestrator.controllers.endpoints import ENDPOINTS, ServiceEndpoints
+from decube.parts.orchestrator.controllers.endpoints import ServiceEndpoints
 from decube.parts.orchestrator.controllers.plans import Change, Create, Plan, Remove
-from decube.parts.orchestrator.controllers.world import owner_reference
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS
+from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -86,7 +86,7 @@ def carried_out(found: Plan, *before: Object) -> list[Object]:
     """Return the slices after a plan."""
     left = {one["metadata"]["name"]: one for one in before}
     for number, step in enumerate(found.steps):
-        if step.kind is not SLICES:
+        if step.kind is not ENDPOINT_SLICES:
             continue
         if isinstance(step, Create):
             names = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"}
@@ -101,7 +101,7 @@ def carried_out(found: Plan, *before: Object) -> list[Object]:
 
 def test_an_endpoint_says_whether_its_pod_is_ready_serves_and_ends() -> None:
     pods = [pod(1), pod(2, ready=False), pod(3, ending=True)]
-    (found,) = created(plan(service(), NODE, *pods), SLICES)
+    (found,) = created(plan(service(), NODE, *pods), ENDPOINT_SLICES)
     assert [tuple(one["conditions"].values()) for one in found["endpoints"]] == [
         (True, True, False),
         (False, False, False),
@@ -128,7 +128,7 @@ def test_older_endpoints_have_no_pods_that_end() -> None:
 def test_unready_pods_can_be_published() -> None:
     item = service(publishNotReadyAddresses=True, clusterIP="None")
     found = plan(item, pod(1, ready=False), pod(2, ending=True))
-    (slices,), (endpoints,) = created(found, SLICES), created(found, ENDPOINTS)
+    (slices,), (endpoints,) = created(found, ENDPOINT_SLICES), created(found, ENDPOINTS)
     assert [one["conditions"]["ready"] for one in slices["endpoints"]] == [True, True]
     assert len(endpoints["subsets"][0]["addresses"]) == 2
     assert endpoints["metadata"]["labels"]["service.kubernetes.io/headless"] == ""
@@ -143,7 +143,7 @@ def test_pods_can_have_other_numbers_for_a_named_port() -> None:
     found = plan(service(ports=[port]), with_port(1, 8080), with_port(2, 9090), pod(3))
     numbers = {
         tuple(port["port"] for port in one["ports"] or ()): len(one["endpoints"])
-        for one in created(found, SLICES)
+        for one in created(found, ENDPOINT_SLICES)
     }
     assert numbers == {(8080,): 1, (9090,): 1, (): 1}
     (endpoints,) = created(found, ENDPOINTS)
@@ -152,7 +152,9 @@ def test_pods_can_have_other_numbers_for_a_named_port() -> None:
 
 def test_a_name_in_the_domain_of_the_service_is_published() -> None:
     named = pod(1, hostname="a", subdomain="web")
-    (found,) = created(plan(service(), named, pod(2, hostname="b", subdomain="other")), SLICES)
+    (found,) = created(
+        plan(service(), named, pod(2, hostname="b", subdomain="other")), ENDPOINT_SLICES
+    )
     assert [one.get("hostname") for one in found["endpoints"]] == ["a", None]
 
 
@@ -160,9 +162,9 @@ def test_a_slice_has_100_endpoints_and_the_others_stay() -> None:
     item, pods = service(), [pod(number) for number in range(1, 251)]
     slices = carried_out(plan(item, *pods))
     assert sorted(len(one["endpoints"]) for one in slices) == [50, 100, 100]
-    assert not [step for step in plan(item, *pods, *slices).steps if step.kind is SLICES]
+    assert not [step for step in plan(item, *pods, *slices).steps if step.kind is ENDPOINT_SLICES]
     found = plan(item, *pods[1:], pod(251), *slices)
-    assert len([step for step in found.steps if step.kind is SLICES]) == 1
+    assert len([step for step in found.steps if step.kind is ENDPOINT_SLICES]) == 1
     assert sum(len(one["endpoints"]) for one in carried_out(found, *slices)) == 250
 
 
@@ -170,7 +172,7 @@ def test_a_service_without_pods_keeps_one_empty_slice() -> None:
     item = service()
     slices = carried_out(plan(item))
     assert [one["endpoints"] for one in slices] == [None]
-    assert not [step for step in plan(item, *slices).steps if step.kind is SLICES]
+    assert not [step for step in plan(item, *slices).steps if step.kind is ENDPOINT_SLICES]
     filled = carried_out(plan(item, pod(1), *slices), *slices)
     assert [one["metadata"]["name"] for one in filled] == [slices[0]["metadata"]["name"]]
     emptied = carried_out(plan(item, *filled), *filled)
@@ -198,9 +200,9 @@ def mirrored(item: Object, *others: Object) -> Plan:
 def test_endpoints_of_users_are_copied_to_slices() -> None:
     item = endpoints()
     found = mirrored(item, service(selector=None))
-    (copy,) = created(found, SLICES)
+    (copy,) = created(found, ENDPOINT_SLICES)
     assert copy["endpoints"] == [{"addresses": ["192.0.2.1"], "conditions": {"ready": True}}]
-    assert copy["metadata"]["ownerReferences"] == [owner_reference(item)]
+    assert copy["metadata"]["ownerReferences"] == [controller_reference(item)]
     slices = carried_out(found)
     assert mirrored(item, service(selector=None), *slices).steps == []
     (step,) = mirrored(item, service(), *slices).steps

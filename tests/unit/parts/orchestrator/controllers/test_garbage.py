@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.plans import Change, Remove
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.relations import Relations
 from decube.parts.orchestrator.registry.rows import encode
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.store.types import Put, Revision, Txn
 
 if TYPE_CHECKING:
@@ -113,5 +113,5 @@ async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> 
         await known.wait_until(Revision(1))
         running.cancel()  # it does not learn of the change
         await store.txn(Txn(success=(Put(key("a"), encode(MAPS, {**one, "data": {"b": "c"}})),)))
-        resources = Resources(store, clock, SequentialIds())
+        resources = Registry(store, clock, SequentialIds())
         assert await GarbageCollection(resources, known, clock)._reconcile(key("a")) is not None

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.job_failures import judge
 from decube.parts.orchestrator.controllers.job_indexes import INDEX, write_indexes
 from decube.parts.orchestrator.controllers.jobs import Jobs
 from decube.parts.orchestrator.controllers.plans import Change, Create, Plan
-from decube.parts.orchestrator.controllers.world import owner_reference
+from decube.parts.orchestrator.model.metadata import controller_reference
 from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 Object = dict[str, Any]
@@ -56,7 +56,7 @@ def pod(owner: Object, name: str, phase: str, *, ended_s: int = 0, **notes: str)
             "annotations": notes,
             "finalizers": [FINALIZER],
             "creationTimestamp": "2026-01-01T00:00:00Z",
-            "ownerReferences": [owner_reference(owner)],
+            "ownerReferences": [controller_reference(owner)],
         },
         "spec": {"containers": [{"name": "a"}]},
         "status": status,
@@ -98,9 +98,9 @@ def test_the_next_try_waits_twice_as_long_after_each_failure() -> None:
     item = job(completions=1, parallelism=1)
     pods = [pod(item, f"p{second}", "Failed", ended_s=second) for second in (0, 30, 50)]
     assert not created(plan(item, *pods))
-    assert plan(item, *pods).again_s == 30
+    assert plan(item, *pods).requeue_after_s == 30
     success = pod(item, "s", "Succeeded", ended_s=55)
-    assert plan(job(completions=2), *pods, success).again_s is None
+    assert plan(job(completions=2), *pods, success).requeue_after_s is None
 
 
 def test_with_a_limit_for_each_index_only_that_index_fails() -> None:
@@ -116,7 +116,7 @@ def test_with_a_limit_for_each_index_only_that_index_fails() -> None:
 def test_a_job_fails_at_its_deadline() -> None:
     item = job(activeDeadlineSeconds=90)
     runs = [pod(item, f"p{number}", "Running") for number in range(3)]
-    assert plan(item, *runs).again_s == 30
+    assert plan(item, *runs).requeue_after_s == 30
     late = job(activeDeadlineSeconds=60)
     (condition,) = next_status(plan(late, *runs), late)["conditions"]
     assert (condition["type"], condition["reason"]) == ("FailureTarget", "DeadlineExceeded")
@@ -178,5 +178,5 @@ def test_a_pod_is_tracked_as_long_as_it_belongs_to_the_job() -> None:
     free = pod(item, "p", "Running")
     free["metadata"] |= {"ownerReferences": [], "finalizers": []}
     adopted = changed(plan(item, free), free)
-    assert adopted["ownerReferences"] == [owner_reference(item)]
+    assert adopted["ownerReferences"] == [controller_reference(item)]
     assert adopted["finalizers"] == [FINALIZER]

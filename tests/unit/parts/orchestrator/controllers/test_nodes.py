@@ -92,7 +92,7 @@ def test_pods_leave_after_the_time_that_they_tolerate() -> None:
     def evicted(after_s: int) -> tuple[set[str], float | None]:
         world = world_of(NOW + timedelta(seconds=after_s), failed, *pods)
         plan = nodes.plan(failed, world)
-        return {step.name for step in plan.steps if isinstance(step, Remove)}, plan.again_s
+        return {step.name for step in plan.steps if isinstance(step, Remove)}, plan.requeue_after_s
 
     assert evicted(0) == ({"now"}, 30.0)
     assert evicted(30) == ({"now", "later"}, None)

@@ -59,6 +59,6 @@ def test_a_node_waits_until_a_range_is_free() -> None:
     ranges, last = PodRanges(), node("last")
     others = [node(f"n{n}", f"10.{240 + n // 256}.{n % 256}.0/24") for n in range(RANGES)]
     plan = ranges.plan(last, world_of(NOW, last, *others))
-    assert (plan.steps, plan.again_s) == ([], 60.0)
+    assert (plan.steps, plan.requeue_after_s) == ([], 60.0)
     later = world_of(NOW + timedelta(seconds=60), last, *others[1:])
     assert len(ranges.plan(last, later).steps) == 1

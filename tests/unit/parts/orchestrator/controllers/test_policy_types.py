@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.support.controllers import cluster
 
-from decube.parts.orchestrator.controllers.policy_types import POLICIES
+from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 DEPLOYMENTS = {
@@ -30,12 +30,15 @@ async def test_a_policy_shows_which_expressions_have_wrong_types() -> None:
     }
     async with cluster() as found:
         policy = {"metadata": {"name": "size"}, "spec": spec}
-        await found.resources.create(POLICIES, policy, WriteOptions())
+        await found.resources.create(VALIDATING_ADMISSION_POLICIES, policy, WriteOptions())
         await found.until(
-            lambda: any("observedGeneration" in one["status"] for one in found.all(POLICIES)),
+            lambda: any(
+                "observedGeneration" in one["status"]
+                for one in found.all(VALIDATING_ADMISSION_POLICIES)
+            ),
             "the policy is checked",
         )
-        (checked,) = found.all(POLICIES)
+        (checked,) = found.all(VALIDATING_ADMISSION_POLICIES)
     status = checked["status"]
     assert status["observedGeneration"] == checked["metadata"]["generation"]
     first, second = status["typeChecking"]["expressionWarnings"]

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.options import WriteOptions
 if TYPE_CHECKING:
     from tests.support.control_plane import ControlPlane
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 WITH_CONDITION = ("Deployment", "ReplicaSet", "ReplicationController")
 WITH_PODS = ("ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job")
@@ -47,7 +47,9 @@ async def enforce(plane: ControlPlane, level: str) -> None:
 def failures(plane: ControlPlane) -> list[str]:
     """Return the reason of `ReplicaFailure` of each object that can have it, or ""."""
     statuses = [item["status"] for kind in WITH_CONDITION for item in plane.all(kind)]
-    found = [conditions.find(status.get("conditions"), "ReplicaFailure") for status in statuses]
+    found = [
+        conditions.find_condition(status.get("conditions"), "ReplicaFailure") for status in statuses
+    ]
     return [condition.get("reason", "") for condition in found]
 
 

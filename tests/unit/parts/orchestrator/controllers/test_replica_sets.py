@@ -9,7 +9,7 @@ from tests.support.controllers import world_of
 
 from decube.parts.orchestrator.controllers.plans import Change, Create, Plan, Remove
 from decube.parts.orchestrator.controllers.replica_sets import ReplicaSets
-from decube.parts.orchestrator.controllers.world import owner_reference
+from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -35,7 +35,7 @@ def pod(name: str, owner: Object | None = None, app: str = "web", **rest: object
         "uid": name,
         "labels": {"app": app},
         "creationTimestamp": "2026-01-01T00:00:00Z",
-        "ownerReferences": [owner_reference(owner)] if owner else [],
+        "ownerReferences": [controller_reference(owner)] if owner else [],
     }
     spec = {"containers": [{"name": "web"}]}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec, **rest}
@@ -74,7 +74,9 @@ def test_a_pod_without_a_controller_is_adopted_and_one_with_other_labels_release
         step.name: step for step in steps if isinstance(step, Change) and not step.subresource
     }
     assert changes.keys() == {"alone", "other"}
-    assert changes["alone"].change(alone)["metadata"]["ownerReferences"] == [owner_reference(item)]
+    assert changes["alone"].change(alone)["metadata"]["ownerReferences"] == [
+        controller_reference(item)
+    ]
     assert changes["other"].change(other)["metadata"]["ownerReferences"] == []
     assert not any(isinstance(step, Create) for step in steps)
 

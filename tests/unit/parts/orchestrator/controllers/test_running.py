@@ -12,21 +12,20 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.controllers.replica_sets import REPLICA_SETS, ReplicaSets
+from decube.parts.orchestrator.controllers.replica_sets import ReplicaSets
 from decube.parts.orchestrator.controllers.running import Running
-from decube.parts.orchestrator.controllers.world import PODS
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.parts.orchestrator.controllers.plans import Plan
-    from decube.parts.orchestrator.controllers.world import World
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store, Watch
     from decube.store.types import WatchBatch, WatchRequest
 
@@ -106,7 +105,7 @@ class Counting(ReplicaSets):
 
     plans = 0
 
-    def plan(self, item: Object, world: World) -> Plan:
+    def plan(self, item: Object, world: Snapshot) -> Plan:
         self.plans += 1
         return super().plan(item, world)
 
@@ -115,7 +114,7 @@ async def test_changes_of_many_pods_are_planned_for_together() -> None:
     """A plan reads all pods of its owner: one for each changed pod would be quadratic work."""
     clock, counting = ManualClock(), Counting()
     async with embedded() as store, asyncio.TaskGroup() as group:
-        resources, feeds = Resources(store, clock, SequentialIds()), Feeds(store)
+        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
         await resources.create(
             kind_of("v1", "Namespace"), {"metadata": {"name": "default"}}, WriteOptions()
         )

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.disruption_budgets import DisruptionB
 from decube.parts.orchestrator.controllers.histories import HASH, History
 from decube.parts.orchestrator.controllers.plans import Change, Create, Remove
 from decube.parts.orchestrator.controllers.stateful_sets import StatefulSets
-from decube.parts.orchestrator.controllers.world import owner_reference
+from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
@@ -50,7 +50,7 @@ def pod(name: str, *, ready: bool = True, owner: Object | None = None, mark: str
             "uid": name,
             "labels": {"app": "db", HASH: mark},
             "creationTimestamp": "2026-01-01T00:00:00Z",
-            "ownerReferences": [owner_reference(owner)] if owner else [],
+            "ownerReferences": [controller_reference(owner)] if owner else [],
         },
         "spec": {"containers": [{"name": "db"}], "nodeName": name},
         "status": READY if ready else {"phase": "Running"},
@@ -147,7 +147,7 @@ def test_an_eviction_counts_until_its_pod_is_deleted() -> None:
     (change,) = (one for one in found.steps if isinstance(one, Change))
     status = change.change(stored)["status"]
     assert (status["currentHealthy"], status["disruptionsAllowed"]) == (2, 1)
-    assert (status["disruptedPods"], found.again_s) == ({"a": "2026-01-01T00:00:30Z"}, 91)
+    assert (status["disruptedPods"], found.requeue_after_s) == ({"a": "2026-01-01T00:00:30Z"}, 91)
     newer = {**stored, "metadata": {**stored["metadata"], "resourceVersion": "9"}}
     assert change.change(newer) == newer
 

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.storage_protection import (
     ClaimProtection,
     VolumeProtection,
 )
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
@@ -45,7 +45,7 @@ async def test_a_claim_stays_while_a_pod_on_a_node_uses_it(
         "spec": {"nodeName": node, "volumes": [{"name": "x", **volume}]},
     }
     async with embedded() as store:
-        found = ClaimProtection(Feeds(store)).plan(claim, world_of(NOW, claim, pod))
+        found = ClaimProtection(WatchCaches(store)).plan(claim, world_of(NOW, claim, pod))
     assert bool(found.steps) is is_released
 
 

@@ -12,8 +12,8 @@ from tests.support.stores import embedded
 from decube.kit.errors import Corrupt
 from decube.parts.orchestrator.controllers.daemon_sets import DaemonSets
 from decube.parts.orchestrator.controllers.plans import Remove
-from decube.parts.orchestrator.controllers.world import World
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.controllers.world import Snapshot
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.selection import Selection
@@ -54,7 +54,7 @@ async def test_dependents_stay_until_their_unreadable_owner_is_deleted() -> None
             await plane.resources.get(kind_named("ReplicaSet"), "default", name)
 
             orphan = DeleteOptions(propagation_policy="Orphan")
-            with pytest.raises(Refused, match="cannot be orphaned"):
+            with pytest.raises(StatusError, match="cannot be orphaned"):
                 await plane.resources.delete(kind_named("Deployment"), "default", "web", orphan)
             await plane.delete("Deployment", "web")
             await plane.until(lambda: not plane.all("Pod"), "the dependents are collected")
@@ -93,7 +93,7 @@ async def test_after_a_restart_no_plan_takes_an_unreadable_object_for_absent() -
                 lambda: plane.events("PersistentVolumeClaim", "UnreadablePod"), "an event"
             )
             await plane.until(lambda: plane.all("DaemonSet") and plane.all("Pod"), "the caches")
-            world = World(lambda kind: plane.feeds.of(kind).cache, plane.clock.now())
+            world = Snapshot(lambda kind: plane.feeds.of(kind).cache, plane.clock.now())
             with pytest.raises(Corrupt, match="nodes web is unreadable"):
                 world.get(kind_named("Node"), "", "web")
             steps = DaemonSets().plan(plane.all("DaemonSet")[0], world).steps
@@ -109,7 +109,7 @@ async def test_the_address_of_a_deleted_unreadable_service_is_free() -> None:
         spec = (await plane.create(sample("Service", "web")))["spec"]
         await damage(plane, "Service", "web")
         same = {**sample("Service", "other"), "spec": spec}
-        with pytest.raises(Refused, match="already allocated"):
+        with pytest.raises(StatusError, match="already allocated"):
             await plane.create(same)
         await plane.delete("Service", "web")
         await plane.create(same)
@@ -131,7 +131,7 @@ async def test_an_unreadable_budget_allows_no_eviction() -> None:
     async with new_control_plane() as plane:
         pod = {**await plane.create(sample("Pod", "web")), "status": {"phase": "Running"}}
         await damage(plane, "PodDisruptionBudget", "web")
-        with pytest.raises(Refused, match="default/web is unreadable"):
+        with pytest.raises(StatusError, match="default/web is unreadable"):
             await evict(plane.store, plane.resources, plane.clock, pod, DeleteOptions())
 
 

@@ -9,15 +9,11 @@ import msgspec
 import pytest
 from tests.support.stores import embedded
 
+from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS
 from decube.parts.orchestrator.policies.allowed import groups_of
-from decube.parts.orchestrator.policies.following import (
-    NAMESPACES,
-    PODS,
-    POLICIES,
-    PolicyAddresses,
-)
+from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.policies.types import Changes
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
 from decube.parts.orchestrator.registry.rows import encode
 from decube.store.types import Delete, KeyRange, Put, Txn
 
@@ -60,7 +56,7 @@ class Cluster:
     async def policy(self, name: str, *rules: object, **spec: object) -> list[str]:
         """Write a policy, and return the ids of its groups."""
         item = {"podSelector": {}, "ingress": rules, **spec}
-        await self.put(POLICIES, "default", name, spec=item)
+        await self.put(NETWORK_POLICIES, "default", name, spec=item)
         found = groups_of({"metadata": {"namespace": "default"}, "spec": item})
         return sorted(group.id for group in found)
 
@@ -76,7 +72,7 @@ class Cluster:
 @pytest.fixture
 async def cluster() -> AsyncIterator[Cluster]:
     async with embedded() as store, asyncio.TaskGroup() as tasks:
-        feeds = Feeds(store)
+        feeds = WatchCaches(store)
         addresses = PolicyAddresses(feeds)
         running = [tasks.create_task(one.run()) for one in (feeds, addresses)]
         lines = addresses.lines("one")

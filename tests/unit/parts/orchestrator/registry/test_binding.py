@@ -9,18 +9,18 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import PODS, kind_of
 from decube.parts.orchestrator.registry.batches import Update
-from decube.parts.orchestrator.registry.binding import PODS, bound
+from decube.parts.orchestrator.registry.binding import bound
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.rows import read_row
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 
@@ -31,8 +31,8 @@ async def store() -> AsyncIterator[Store]:
 
 
 @pytest.fixture
-async def resources(store: Store) -> Resources:
-    made = Resources(store, ManualClock(), SequentialIds())
+async def resources(store: Store) -> Registry:
+    made = Registry(store, ManualClock(), SequentialIds())
     spaces = kind_of("v1", "Namespace")
     await made.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
     for name in ("a", "b"):
@@ -43,7 +43,7 @@ async def resources(store: Store) -> Resources:
     return made
 
 
-async def test_a_pod_is_bound_once(resources: Resources) -> None:
+async def test_a_pod_is_bound_once(resources: Registry) -> None:
     place, options = ("default", "a"), WriteOptions()
     binding = {
         "target": {"kind": "Node", "name": "node-1"},
@@ -57,19 +57,19 @@ async def test_a_pod_is_bound_once(resources: Resources) -> None:
     (scheduled,) = pod["status"]["conditions"]
     assert (scheduled["type"], scheduled["status"]) == ("PodScheduled", "True")
     text = 'pods/binding "a": pod a is already assigned to node "node-1"'
-    with pytest.raises(Refused, match=text) as refused:
+    with pytest.raises(StatusError, match=text) as refused:
         await resources.bind(place, binding, options)
     assert refused.value.reason == "Conflict"
 
 
-async def test_a_binding_needs_a_node(resources: Resources) -> None:
-    with pytest.raises(Refused, match=r"target\.name: Required value"):
+async def test_a_binding_needs_a_node(resources: Registry) -> None:
+    with pytest.raises(StatusError, match=r"target\.name: Required value"):
         await resources.bind(("default", "a"), {"target": {}}, WriteOptions())
 
 
-async def test_a_binding_is_for_the_pod_of_its_url(resources: Resources) -> None:
+async def test_a_binding_is_for_the_pod_of_its_url(resources: Registry) -> None:
     binding = {"metadata": {"name": "b"}, "target": {"name": "node-1"}}
-    with pytest.raises(Refused, match="name in URL does not match"):
+    with pytest.raises(StatusError, match="name in URL does not match"):
         await resources.bind(("default", "a"), binding, WriteOptions())
 
 
@@ -78,7 +78,7 @@ def to_node(pod: Object) -> Object:
 
 
 async def test_many_pods_change_though_others_changed_them(
-    resources: Resources, store: Store
+    resources: Registry, store: Store
 ) -> None:
     rows = [await read_row(store, PODS, "default", name) for name in ("a", "b")]
     label = {"new": "yes"}
@@ -96,7 +96,7 @@ async def test_many_pods_change_though_others_changed_them(
 
 @pytest.mark.parametrize("together", [True, False])
 async def test_a_deleted_pod_stops_only_its_group(
-    resources: Resources, store: Store, *, together: bool
+    resources: Registry, store: Store, *, together: bool
 ) -> None:
     rows = [await read_row(store, PODS, "default", name) for name in ("a", "b")]
     await resources.delete(PODS, "default", "a", DeleteOptions(grace_period_seconds=0))

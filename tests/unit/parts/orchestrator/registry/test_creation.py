@@ -9,10 +9,10 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -21,9 +21,9 @@ NAMESPACES, MAPS = kind_of("v1", "Namespace"), kind_of("v1", "ConfigMap")
 
 
 @pytest.fixture
-async def resources() -> AsyncIterator[Resources]:
+async def resources() -> AsyncIterator[Registry]:
     async with embedded() as store:
-        made = Resources(store, ManualClock(), SequentialIds())
+        made = Registry(store, ManualClock(), SequentialIds())
         await made.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         yield made
 
@@ -33,7 +33,7 @@ def config_map(namespace: str = "default", **data: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("size", [1, 400_000])
-async def test_copies_differ_in_name_and_uid(resources: Resources, size: int) -> None:
+async def test_copies_differ_in_name_and_uid(resources: Registry, size: int) -> None:
     """Few large objects fit into one transaction."""
     number = 300 if size == 1 else 5
     sent = config_map(x="x" * size)
@@ -44,6 +44,6 @@ async def test_copies_differ_in_name_and_uid(resources: Resources, size: int) ->
     assert max(int(item["metadata"]["resourceVersion"]) for item in made) == revision
 
 
-async def test_copies_need_a_namespace(resources: Resources) -> None:
-    with pytest.raises(Refused, match='namespaces "other" not found'):
+async def test_copies_need_a_namespace(resources: Registry) -> None:
+    with pytest.raises(StatusError, match='namespaces "other" not found'):
         await resources.create_copies(MAPS, config_map("other"), WriteOptions(), 3)

@@ -9,30 +9,25 @@ from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.event_recording import (
-    EVENTS,
-    EventRecorder,
-    Note,
-    Reference,
-)
-from decube.parts.orchestrator.registry.feeds import Feed
+from decube.parts.orchestrator.model.kinds import EVENTS, kind_of
+from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
+from decube.parts.orchestrator.registry.feeds import WatchCache
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.rows import decode
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 
 async def test_a_repeated_event_is_counted_and_written_later() -> None:
     async with embedded() as store:
         clock = ManualClock()
-        resources, feed = Resources(store, clock, SequentialIds()), Feed(store, EVENTS)
+        resources, feed = Registry(store, clock, SequentialIds()), WatchCache(store, EVENTS)
         spaces = kind_of("v1", "Namespace")
         await resources.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
         recorder = EventRecorder(resources, clock, "tester")
         tasks = [asyncio.create_task(recorder.run()), asyncio.create_task(feed.cache.run())]
         await feed.cache.wait_until_loaded()
-        lost = Note(Reference("v1", "Pod", "gone", "a", "1"), "Lost", "its namespace is gone")
-        again = Note(Reference("v1", "Pod", "default", "a", "1"), "Again", "it happened")
+        lost = Event(Reference("v1", "Pod", "gone", "a", "1"), "Lost", "its namespace is gone")
+        again = Event(Reference("v1", "Pod", "default", "a", "1"), "Again", "it happened")
         for note in (lost, again, again, again):
             recorder.record(note)
         await wait_until_asleep(clock)

@@ -9,13 +9,13 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.listing import ListQuery, read_page
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.rows import answered, read_row
 from decube.parts.orchestrator.registry.selection import read_selection
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.store.types import NO_LEASE
 
 if TYPE_CHECKING:
@@ -45,14 +45,14 @@ async def store() -> AsyncIterator[Store]:
 
 
 @pytest.fixture
-async def resources(store: Store) -> Resources:
-    made = Resources(store, ManualClock(), SequentialIds())
+async def resources(store: Store) -> Registry:
+    made = Registry(store, ManualClock(), SequentialIds())
     spaces = kind_of("v1", "Namespace")
     await made.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
     return made
 
 
-async def test_an_event_has_both_forms(store: Store, resources: Resources) -> None:
+async def test_an_event_has_both_forms(store: Store, resources: Registry) -> None:
     """The newer API showed the fields of the old one, and `source` did not find newer events."""
     made = await resources.create(NEWER, SENT, WriteOptions(manager="agent"))
     assert made == await resources.get(NEWER, *PLACE)
@@ -70,7 +70,7 @@ async def test_an_event_has_both_forms(store: Store, resources: Resources) -> No
         assert len((await read_page(store, kind, query)).rows) == 1
 
 
-async def test_a_series_is_counted_in_the_newer_version(resources: Resources) -> None:
+async def test_a_series_is_counted_in_the_newer_version(resources: Registry) -> None:
     await resources.create(NEWER, SENT, WriteOptions(manager="agent"))
     series = {"count": 2, "lastObservedTime": "2026-01-01T00:01:00.000000Z"}
 
@@ -81,16 +81,16 @@ async def test_a_series_is_counted_in_the_newer_version(resources: Resources) ->
 
     await change(series=series)
     assert (await resources.get(EVENTS, *PLACE))["series"] == series
-    with pytest.raises(Refused, match="field is immutable"):
+    with pytest.raises(StatusError, match="field is immutable"):
         await change(note="other")
 
 
-async def test_the_newer_version_has_no_old_fields(resources: Resources) -> None:
-    with pytest.raises(Refused, match="count: Invalid value"):
+async def test_the_newer_version_has_no_old_fields(resources: Registry) -> None:
+    with pytest.raises(StatusError, match="count: Invalid value"):
         await resources.create(NEWER, {**SENT, "deprecatedCount": 1}, WriteOptions())
 
 
-async def test_events_expire(store: Store, resources: Resources) -> None:
+async def test_events_expire(store: Store, resources: Registry) -> None:
     await resources.create(NEWER, SENT, WriteOptions())
     row = await read_row(store, EVENTS, *PLACE)
     assert row.lease != NO_LEASE

@@ -9,7 +9,7 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds import Feed
+from decube.parts.orchestrator.registry.feeds import WatchCache
 from decube.parts.orchestrator.registry.rows import encode
 from decube.parts.orchestrator.registry.selection import read_selection
 from decube.store.types import Put, Txn
@@ -32,8 +32,8 @@ async def store() -> AsyncIterator[Store]:
 
 
 @pytest.fixture
-async def feed(store: Store) -> AsyncIterator[Feed]:
-    feed = Feed(store, MAP)
+async def feed(store: Store) -> AsyncIterator[WatchCache]:
+    feed = WatchCache(store, MAP)
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(feed.run())
         await feed.wait_until_begun()
@@ -63,7 +63,7 @@ async def names(subscription: Subscription, count: int) -> list[str]:
     return found
 
 
-async def test_a_client_that_reads_late_gets_all_changes(store: Store, feed: Feed) -> None:
+async def test_a_client_that_reads_late_gets_all_changes(store: Store, feed: WatchCache) -> None:
     """Thousands of changes waited in memory for a client that did not read."""
     subscription = await feed.open("a", EVERYTHING, feed.revision)
     expected = []
@@ -80,7 +80,7 @@ async def test_a_client_that_reads_late_gets_all_changes(store: Store, feed: Fee
 
 
 async def test_a_watch_begins_after_the_revision_that_its_client_has(
-    store: Store, feed: Feed
+    store: Store, feed: WatchCache
 ) -> None:
     seen = await write(store, "a", range(2))
     await write(store, "a", range(2, 4))
@@ -91,7 +91,7 @@ async def test_a_watch_begins_after_the_revision_that_its_client_has(
 
 
 async def test_a_client_that_is_ahead_of_the_feed_gets_only_later_changes(
-    store: Store, feed: Feed
+    store: Store, feed: WatchCache
 ) -> None:
     """A watch from the revision of a new object began with this object."""
     seen = feed.revision + 1

@@ -9,17 +9,17 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import LEASES, kind_of
 from decube.parts.orchestrator.registry.listing import ListQuery, read_page
-from decube.parts.orchestrator.registry.node_leases import LEASES, NAMESPACE, NodeLeases
+from decube.parts.orchestrator.registry.node_leases import NAMESPACE, NodeLeases
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.selection import Selection
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 PLACE = (NAMESPACE, "n1")
 
@@ -31,7 +31,7 @@ class Server:
         self.is_leader = True
         self.clock = clock
         self.store = NodeLeases(store, clock, lambda: self.is_leader)
-        self.resources = Resources(self.store, clock, SequentialIds(), self.store)
+        self.resources = Registry(self.store, clock, SequentialIds(), self.store)
 
     async def renew(self, time: str, manager: str = "kubelet", **spec: object) -> Object:
         """Write the lease with a new time."""

@@ -9,7 +9,7 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds import Feed
+from decube.parts.orchestrator.registry.feeds import WatchCache
 from decube.parts.orchestrator.registry.listing import PIECE_BYTES, ListQuery
 from decube.parts.orchestrator.registry.node_listing import listing_of
 from decube.parts.orchestrator.registry.rows import encode
@@ -38,7 +38,7 @@ async def write(store: Store, namespace: str, name: str, node: str, text: str = 
     return (await store.txn(Txn(success=(put,)))).revision
 
 
-async def names(store: Store, feed: Feed, query: ListQuery) -> tuple[list[str], str]:
+async def names(store: Store, feed: WatchCache, query: ListQuery) -> tuple[list[str], str]:
     listing = listing_of(store, feed, query)
     rows = await listing.next()
     assert listing.is_complete
@@ -48,7 +48,7 @@ async def names(store: Store, feed: Feed, query: ListQuery) -> tuple[list[str], 
 async def test_a_list_has_all_earlier_writes(store: Store) -> None:
     """Each agent that started had the server read and decode the pods of all nodes."""
     of_node = read_selection(POD, "", "spec.nodeName=one")
-    feed = Feed(store, POD)
+    feed = WatchCache(store, POD)
     running = asyncio.create_task(feed.run())
     expected = []
     for number in range(ROUNDS):
@@ -63,7 +63,7 @@ async def test_a_list_has_all_earlier_writes(store: Store) -> None:
 
 async def test_a_limited_list_continues(store: Store) -> None:
     of_node = read_selection(POD, "", "spec.nodeName=one")
-    feed = Feed(store, POD)
+    feed = WatchCache(store, POD)
     running = asyncio.create_task(feed.run())
     for number in range(5):
         await write(store, "a", f"pod-{number}", "one")
@@ -76,7 +76,7 @@ async def test_a_limited_list_continues(store: Store) -> None:
 
 async def test_large_pods_of_a_node_are_listed_in_pieces(store: Store) -> None:
     """The answer had all of them in memory, up to 1.5 MiB for each."""
-    feed = Feed(store, POD)
+    feed = WatchCache(store, POD)
     running = asyncio.create_task(feed.run())
     for number in range(5):
         await write(store, "a", f"pod-{number}", "one", text="x" * PIECE_BYTES)

@@ -12,14 +12,14 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import PODS, RESOURCE_QUOTAS, SERVICES, kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
-from decube.parts.orchestrator.registry.quotas.usage import PODS, QUOTAS, SERVICES, usage_of
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.quotas.usage import usage_of
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
@@ -30,16 +30,16 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 async def create_maps(store: Store, server: str) -> int:
     """Create ten ConfigMaps at once as one server does, and return how many were allowed."""
-    feeds = Feeds(store)
-    resources = Resources(
-        store, SystemClock(), RandomIds(), known=Known(store, feeds, SystemClock())
+    feeds = WatchCaches(store)
+    resources = Registry(
+        store, SystemClock(), RandomIds(), known=Listers(store, feeds, SystemClock())
     )
 
     async def create(number: int) -> bool:
         item = {"metadata": {"name": f"{server}-{number}", "namespace": "default"}}
         try:
             await resources.create(MAPS, item, WriteOptions())
-        except Refused as refused:
+        except StatusError as refused:
             return "exceeded quota: few, requested: configmaps=1" not in refused.message
         return True
 
@@ -53,18 +53,20 @@ async def create_maps(store: Store, server: str) -> int:
 
 async def test_two_servers_never_exceed_a_quota() -> None:
     async with embedded() as store:
-        resources = Resources(store, SystemClock(), RandomIds())
+        resources = Registry(store, SystemClock(), RandomIds())
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         hard = {"configmaps": "7"}
         quota = {"metadata": {"name": "few", "namespace": "default"}, "spec": {"hard": hard}}
-        await resources.create(QUOTAS, quota, WriteOptions())
+        await resources.create(RESOURCE_QUOTAS, quota, WriteOptions())
         status = {"hard": hard, "used": {"configmaps": "0"}}
         options = WriteOptions(subresource="status")
         place = ("default", "few")
-        await resources.update(QUOTAS, place, lambda item: {**item, "status": status}, options)
+        await resources.update(
+            RESOURCE_QUOTAS, place, lambda item: {**item, "status": status}, options
+        )
         assert sum(await asyncio.gather(create_maps(store, "a"), create_maps(store, "b"))) == 7
-        found = await resources.get(QUOTAS, *place)
+        found = await resources.get(RESOURCE_QUOTAS, *place)
         assert found["status"]["used"] == {"configmaps": "7"}
 
 
@@ -135,10 +137,12 @@ async def test_an_update_is_charged_for_what_it_needs_more() -> None:
         bound = {"phase": "Bound", "capacity": {"storage": "2Gi"}}
         place = ("default", "data")
         await resources.update(claims, place, lambda item: {**item, "status": bound}, status)
-        await resources.create(QUOTAS, quota, WriteOptions())
+        await resources.create(RESOURCE_QUOTAS, quota, WriteOptions())
         counted = {"hard": hard, "used": used}
         few = ("default", "few")
-        await resources.update(QUOTAS, few, lambda item: {**item, "status": counted}, status)
+        await resources.update(
+            RESOURCE_QUOTAS, few, lambda item: {**item, "status": counted}, status
+        )
 
         async def grow(size: str) -> None:
             def change(item: Any) -> Any:  # noqa: ANN401 - any JSON
@@ -148,13 +152,15 @@ async def test_an_update_is_charged_for_what_it_needs_more() -> None:
             await resources.update(claims, place, change, WriteOptions())
 
         await grow("4Gi")
-        with pytest.raises(Refused, match=r"requested: requests\.storage=2Gi, used: .*=4Gi"):
+        with pytest.raises(StatusError, match=r"requested: requests\.storage=2Gi, used: .*=4Gi"):
             await grow("6Gi")
-        with pytest.raises(Refused, match=r"requested: services\.loadbalancers=1"):
+        with pytest.raises(StatusError, match=r"requested: services\.loadbalancers=1"):
             await resources.update(
                 SERVICES,
                 ("default", "web"),
                 lambda item: {**item, "spec": {**item["spec"], "type": "LoadBalancer"}},
                 WriteOptions(),
             )
-        assert (await resources.get(QUOTAS, *few))["status"]["used"]["requests.storage"] == "4Gi"
+        assert (await resources.get(RESOURCE_QUOTAS, *few))["status"]["used"][
+            "requests.storage"
+        ] == "4Gi"

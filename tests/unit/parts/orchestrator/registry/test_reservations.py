@@ -10,19 +10,17 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds, SequentialIds
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, SERVICES, kind_of
 from decube.parts.orchestrator.registry import reservations
-from decube.parts.orchestrator.registry.address_objects import IP_ADDRESSES
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.reservations import SERVICES
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 PORT = {"port": 80}
@@ -31,18 +29,18 @@ PORT = {"port": 80}
 @pytest.fixture
 async def store() -> AsyncIterator[Store]:
     async with embedded() as opened:
-        resources = Resources(opened, ManualClock(), SequentialIds())
+        resources = Registry(opened, ManualClock(), SequentialIds())
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         yield opened
 
 
 @pytest.fixture
-def resources(store: Store) -> Resources:
-    return Resources(store, ManualClock(), RandomIds())
+def resources(store: Store) -> Registry:
+    return Registry(store, ManualClock(), RandomIds())
 
 
-async def create(resources: Resources, name: str, **spec: object) -> dict[str, Any]:
+async def create(resources: Registry, name: str, **spec: object) -> dict[str, Any]:
     """Create a Service and return its spec."""
     item = {
         "metadata": {"name": name, "namespace": "default"},
@@ -52,7 +50,7 @@ async def create(resources: Resources, name: str, **spec: object) -> dict[str, A
     return found
 
 
-async def change(resources: Resources, name: str, **spec: object) -> dict[str, Any]:
+async def change(resources: Registry, name: str, **spec: object) -> dict[str, Any]:
     def changed(item: Object) -> Object:
         return {**item, "spec": {**item["spec"], **spec}}
 
@@ -69,7 +67,7 @@ async def reserved(store: Store) -> set[str]:
 
 
 async def test_a_deleted_service_returns_its_address_and_ports(
-    store: Store, resources: Resources
+    store: Store, resources: Registry
 ) -> None:
     made = await create(resources, "a", type="LoadBalancer", externalTrafficPolicy="Local")
     ports = (made["ports"][0]["nodePort"], made["healthCheckNodePort"])
@@ -82,7 +80,7 @@ async def test_a_deleted_service_returns_its_address_and_ports(
 
 
 async def test_another_type_returns_what_it_does_not_need(
-    store: Store, resources: Resources
+    store: Store, resources: Registry
 ) -> None:
     made = await create(resources, "a", type="NodePort")
     found = await change(resources, "a", type="ClusterIP")
@@ -121,12 +119,12 @@ async def test_another_type_returns_what_it_does_not_need(
     ],
 )
 async def test_what_another_service_has_is_refused(
-    store: Store, resources: Resources, spec: dict[str, Any], text: str
+    store: Store, resources: Registry, spec: dict[str, Any], text: str
 ) -> None:
     ports = [{**PORT, "nodePort": 30007}]
     await create(resources, "a", type="NodePort", clusterIP="10.96.0.7", ports=ports)
     before = await reserved(store)
-    with pytest.raises(Refused, match=text):
+    with pytest.raises(StatusError, match=text):
         await create(resources, "b", **spec)
     assert await reserved(store) == before
 
@@ -137,7 +135,7 @@ async def test_two_servers_never_give_the_same_numbers(
     """Two servers share ranges that have exactly enough numbers."""
     addresses = reservations.ADDRESSES._replace(size=12, reserved_count=4)
     monkeypatch.setattr(reservations, "ADDRESSES", addresses)
-    servers = [Resources(store, ManualClock(), RandomIds()) for _ in range(2)]
+    servers = [Registry(store, ManualClock(), RandomIds()) for _ in range(2)]
 
     async def fill(server: int) -> list[str]:
         made = [await create(servers[server], f"{'ab'[server]}{number}") for number in range(6)]
@@ -145,12 +143,12 @@ async def test_two_servers_never_give_the_same_numbers(
 
     found = [address for part in await asyncio.gather(fill(0), fill(1)) for address in part]
     assert len(set(found)) == 12
-    with pytest.raises(Refused, match="range is full") as refused:
+    with pytest.raises(StatusError, match="range is full") as refused:
         await create(servers[0], "one-too-many")
     assert refused.value.code == 500
 
 
-async def test_protocols_of_one_port_share_the_node_port(resources: Resources) -> None:
+async def test_protocols_of_one_port_share_the_node_port(resources: Registry) -> None:
     ports = [
         {"name": "udp", "port": 53, "protocol": "UDP"},
         {"name": "tcp", "port": 53, "nodePort": 30053},
@@ -162,26 +160,26 @@ async def test_protocols_of_one_port_share_the_node_port(resources: Resources) -
     assert numbers[2] != 30053
 
 
-async def test_headless_services_have_no_address(store: Store, resources: Resources) -> None:
+async def test_headless_services_have_no_address(store: Store, resources: Registry) -> None:
     made = await create(resources, "a", clusterIP="None", selector={"app": "a"})
     assert made["clusterIPs"] == ["None"]
     assert await reserved(store) == set()
 
 
-async def test_an_address_has_an_object_that_names_its_service(resources: Resources) -> None:
+async def test_an_address_has_an_object_that_names_its_service(resources: Registry) -> None:
     """Clients could not find out which Service has an address."""
     made = await create(resources, "a")
     item = await resources.get(IP_ADDRESSES, "", made["clusterIP"])
     parent = {"resource": "services", "namespace": "default", "name": "a"}
     assert item["spec"] == {"parentRef": parent}
     await resources.delete(SERVICES, "default", "a", DeleteOptions())
-    with pytest.raises(Refused, match="not found"):
+    with pytest.raises(StatusError, match="not found"):
         await resources.get(IP_ADDRESSES, "", made["clusterIP"])
 
 
-async def test_an_address_that_belongs_to_something_else_is_not_given(resources: Resources) -> None:
+async def test_an_address_that_belongs_to_something_else_is_not_given(resources: Registry) -> None:
     parent = {"resource": "gateways", "group": "example.com", "name": "a"}
     item = {"metadata": {"name": "10.96.0.9"}, "spec": {"parentRef": parent}}
     await resources.create(IP_ADDRESSES, item, WriteOptions())
-    with pytest.raises(Refused, match="provided IP is already allocated"):
+    with pytest.raises(StatusError, match="provided IP is already allocated"):
         await create(resources, "a", clusterIP="10.96.0.9")

@@ -10,12 +10,12 @@ from tests.support.stores import embedded
 from decube.kit.clock import SystemClock
 from decube.kit.encryption import Encryption
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds import Feed
+from decube.parts.orchestrator.registry.feeds import WatchCache
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.sealed_store import SealedStore
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 SECRETS = kind_of("v1", "Secret")
@@ -28,29 +28,29 @@ def sealed(store: object, secret: str = "x" * 32) -> SealedStore:
 
 async def test_only_the_orchestrator_can_read_a_secret() -> None:
     async with embedded() as store:
-        resources = Resources(sealed(store), SystemClock(), RandomIds())
+        resources = Registry(sealed(store), SystemClock(), RandomIds())
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         made = await resources.create(SECRETS, ITEM, WriteOptions())
         assert await resources.get(SECRETS, "default", "a") == made
         stored = (await store.range(RangeRequest(range=KeyRange.prefix(b"/decube/")))).kvs
         assert not any(b"password" in row.value or b"aHVudGVyMg" in row.value for row in stored)
-        other = Resources(sealed(store, "y" * 32), SystemClock(), RandomIds())
-        with pytest.raises(Refused, match="cannot be decrypted"):
+        other = Registry(sealed(store, "y" * 32), SystemClock(), RandomIds())
+        with pytest.raises(StatusError, match="cannot be decrypted"):
             await other.get(SECRETS, "default", "a")
         copied = SECRETS.key("default", "b")
         row = next(row for row in stored if row.key.startswith(SECRETS.root.encode()))
         await store.txn(Txn(success=(Put(copied, row.value),)))
-        with pytest.raises(Refused, match="cannot be decrypted"):
+        with pytest.raises(StatusError, match="cannot be decrypted"):
             await resources.get(SECRETS, "default", "b")
 
 
 async def test_a_watch_has_readable_secrets() -> None:
     async with embedded() as store:
-        resources = Resources(sealed(store), SystemClock(), RandomIds())
+        resources = Registry(sealed(store), SystemClock(), RandomIds())
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
-        feed = Feed(sealed(store), SECRETS)
+        feed = WatchCache(sealed(store), SECRETS)
         running = asyncio.create_task(feed.run())
         await feed.cache.wait_until_loaded()
         await resources.create(SECRETS, ITEM, WriteOptions())

@@ -10,17 +10,17 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.store.delegating import DelegatingStore
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.types import TxnResult
 
 NAMESPACES, MAPS = kind_of("v1", "Namespace"), kind_of("v1", "ConfigMap")
@@ -28,9 +28,9 @@ SETS = kind_of("apps/v1", "ReplicaSet")
 
 
 @pytest.fixture
-async def resources() -> AsyncIterator[Resources]:
+async def resources() -> AsyncIterator[Registry]:
     async with embedded() as store:
-        made = Resources(store, ManualClock(), SequentialIds())
+        made = Registry(store, ManualClock(), SequentialIds())
         await made.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         yield made
 
@@ -39,24 +39,24 @@ def config_map(name: str = "a", **metadata: object) -> dict[str, Any]:
     return {"metadata": {"name": name, "namespace": "default", **metadata}, "data": {"x": "1"}}
 
 
-async def test_an_object_is_stored_once(resources: Resources) -> None:
+async def test_an_object_is_stored_once(resources: Registry) -> None:
     made = await resources.create(MAPS, config_map(), WriteOptions())
     assert made == await resources.get(MAPS, "default", "a")
-    with pytest.raises(Refused, match='configmaps "a" already exists') as refused:
+    with pytest.raises(StatusError, match='configmaps "a" already exists') as refused:
         await resources.create(MAPS, config_map(), WriteOptions())
     assert (refused.value.code, refused.value.reason) == (409, "AlreadyExists")
 
 
-async def test_a_namespace_must_exist(resources: Resources) -> None:
+async def test_a_namespace_must_exist(resources: Registry) -> None:
     await resources.create(MAPS, config_map("first"), WriteOptions())
-    with pytest.raises(Refused, match='namespaces "other" not found'):
+    with pytest.raises(StatusError, match='namespaces "other" not found'):
         await resources.create(MAPS, config_map(namespace="other"), WriteOptions())
     await resources.delete(NAMESPACES, "", "default", DeleteOptions())
-    with pytest.raises(Refused, match="namespace default because it is being terminated"):
+    with pytest.raises(StatusError, match="namespace default because it is being terminated"):
         await resources.create(MAPS, config_map(), WriteOptions())
 
 
-async def test_a_change_of_an_old_version_is_refused(resources: Resources) -> None:
+async def test_a_change_of_an_old_version_is_refused(resources: Registry) -> None:
     made = await resources.create(MAPS, config_map(), WriteOptions())
 
     def change(value: str) -> Callable[[Object], Object]:
@@ -64,11 +64,11 @@ async def test_a_change_of_an_old_version_is_refused(resources: Resources) -> No
 
     changed = await resources.update(MAPS, ("default", "a"), change("2"), WriteOptions())
     assert changed["data"] == {"x": "2"}
-    with pytest.raises(Refused, match="the object has been modified"):
+    with pytest.raises(StatusError, match="the object has been modified"):
         await resources.update(MAPS, ("default", "a"), change("3"), WriteOptions())
 
 
-async def test_changes_at_the_same_time_are_all_kept(resources: Resources) -> None:
+async def test_changes_at_the_same_time_are_all_kept(resources: Registry) -> None:
     """Only the first one was written; the others were refused as changes of an old version."""
     await resources.create(MAPS, config_map(), WriteOptions())
 
@@ -84,13 +84,13 @@ async def test_changes_at_the_same_time_are_all_kept(resources: Resources) -> No
     assert sorted(found["metadata"]["labels"]) == ["a", "b", "c", "d", "e"]
 
 
-async def test_a_change_of_nothing_is_not_written(resources: Resources) -> None:
+async def test_a_change_of_nothing_is_not_written(resources: Registry) -> None:
     made = await resources.create(MAPS, config_map(), WriteOptions())
     same = await resources.update(MAPS, ("default", "a"), lambda item: item, WriteOptions())
     assert same == made
 
 
-async def test_only_changes_of_the_spec_are_counted(resources: Resources) -> None:
+async def test_only_changes_of_the_spec_are_counted(resources: Registry) -> None:
     labels = {"app": "a"}
     template = {
         "metadata": {"labels": labels},
@@ -110,7 +110,7 @@ async def test_only_changes_of_the_spec_are_counted(resources: Resources) -> Non
     assert (await resources.get(SETS, "default", "a"))["status"] == {"replicas": 1}
 
 
-async def test_an_object_with_a_finalizer_stays_until_that_is_gone(resources: Resources) -> None:
+async def test_an_object_with_a_finalizer_stays_until_that_is_gone(resources: Registry) -> None:
     item = config_map(finalizers=["example.com/wait"])
     await resources.create(MAPS, item, WriteOptions())
     marked, is_gone = await resources.delete(MAPS, "default", "a", DeleteOptions())
@@ -121,13 +121,13 @@ async def test_an_object_with_a_finalizer_stays_until_that_is_gone(resources: Re
         return item
 
     await resources.update(MAPS, ("default", "a"), finish, WriteOptions())
-    with pytest.raises(Refused, match="not found"):
+    with pytest.raises(StatusError, match="not found"):
         await resources.get(MAPS, "default", "a")
 
 
-async def test_an_invalid_object_has_all_causes(resources: Resources) -> None:
+async def test_an_invalid_object_has_all_causes(resources: Registry) -> None:
     item = config_map("A", labels={"-": "x"})
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(StatusError) as refused:
         await resources.create(MAPS, item, WriteOptions())
     assert [one["field"] for one in refused.value.details["causes"]] == [
         "metadata.name",
@@ -148,9 +148,9 @@ class Rival(DelegatingStore):
 async def test_a_name_that_cannot_be_generated_is_the_reason() -> None:
     """The refusal said that the namespace changes all the time."""
     async with embedded() as store:
-        resources = Resources(Rival(store), ManualClock(), SequentialIds())
+        resources = Registry(Rival(store), ManualClock(), SequentialIds())
         await resources.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         item = {"metadata": {"generateName": "a-", "namespace": "default"}}
-        with pytest.raises(Refused, match="not able to generate a unique name") as refused:
+        with pytest.raises(StatusError, match="not able to generate a unique name") as refused:
             await resources.create(MAPS, item, WriteOptions())
     assert refused.value.reason == "AlreadyExists"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.patches.strategic import patch_object
 
 SPEC = "core/v1.PodSpec"
@@ -62,5 +62,5 @@ def test_other_fields_of_a_union_are_removed() -> None:
 
 
 def test_an_item_without_its_key_is_refused() -> None:
-    with pytest.raises(Refused, match="merge key: name"):
+    with pytest.raises(StatusError, match="merge key: name"):
         patched({"containers": [{"image": "2"}]})

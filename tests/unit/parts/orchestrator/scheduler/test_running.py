@@ -12,23 +12,28 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    EVENTS,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    STORAGE_CLASSES,
+    kind_of,
+)
 from decube.parts.orchestrator.registry.batches import Update
-from decube.parts.orchestrator.registry.binding import PODS
-from decube.parts.orchestrator.registry.event_recording import EVENTS
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.rows import decode, read_row
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.scheduler.demands import GROUP_LABEL, GROUP_SIZE_LABEL
-from decube.parts.orchestrator.scheduler.following import CLAIMS, CLASSES, VOLUMES
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 NODES = kind_of("v1", "Node")
@@ -37,7 +42,7 @@ NODES = kind_of("v1", "Node")
 class Cluster:
     """A store with a running scheduler."""
 
-    def __init__(self, store: Store, resources: Resources, feeds: Feeds) -> None:
+    def __init__(self, store: Store, resources: Registry, feeds: WatchCaches) -> None:
         self.store = store
         self.resources = resources
         self._feeds = feeds
@@ -84,7 +89,7 @@ class Cluster:
 async def cluster() -> AsyncIterator[Cluster]:
     async with embedded() as store:
         clock = SystemClock()
-        resources, feeds = Resources(store, clock, SequentialIds()), Feeds(store)
+        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
         spaces = kind_of("v1", "Namespace")
         await resources.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
         tasks = [
@@ -165,17 +170,19 @@ async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
         "provisioner": "example.com/disks",
         "volumeBindingMode": "WaitForFirstConsumer",
     }
-    await cluster.resources.create(CLASSES, kind, WriteOptions())
+    await cluster.resources.create(STORAGE_CLASSES, kind, WriteOptions())
     spec = {
         "storageClassName": "disks",
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": "1Gi"}},
     }
     claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": spec}
-    await cluster.resources.create(CLAIMS, claim, WriteOptions())
+    await cluster.resources.create(PERSISTENT_VOLUME_CLAIMS, claim, WriteOptions())
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     await cluster.pod("a", volumes=[volume])
-    claim = await cluster.when(CLAIMS, lambda claim: claim["metadata"].get("annotations"))
+    claim = await cluster.when(
+        PERSISTENT_VOLUME_CLAIMS, lambda claim: claim["metadata"].get("annotations")
+    )
     assert claim["metadata"]["annotations"] == {SELECTED_NODE: "node-1"}
 
     # What a provisioner and the controller of volumes do.
@@ -187,16 +194,16 @@ async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
             "csi": {"driver": "example.com", "volumeHandle": "1"},
         },
     }
-    await cluster.resources.create(VOLUMES, disk, WriteOptions())
+    await cluster.resources.create(PERSISTENT_VOLUMES, disk, WriteOptions())
     place = ("default", "data")
     await cluster.resources.update(
-        CLAIMS,
+        PERSISTENT_VOLUME_CLAIMS,
         place,
         lambda claim: {**claim, "spec": {**claim["spec"], "volumeName": "disk"}},
         WriteOptions(),
     )
     await cluster.resources.update(
-        CLAIMS,
+        PERSISTENT_VOLUME_CLAIMS,
         place,
         lambda claim: {**claim, "status": {"phase": "Bound"}},
         WriteOptions(subresource="status"),

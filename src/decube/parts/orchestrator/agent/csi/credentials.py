@@ -10,7 +10,7 @@ from decube.parts.orchestrator.agent.csi.uses import takes_tokens_as_secrets, wa
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.references import References
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _TOKENS: Final = "csi.storage.k8s.io/serviceAccount.tokens"
 

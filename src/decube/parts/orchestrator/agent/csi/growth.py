@@ -20,7 +20,7 @@ _WAITS_FOR_NODE: Final = ("NodeResizePending", "NodeResizeInProgress")
 def size_to_reach(claimed: Claimed) -> str:
     """Return the size that a volume must have on this node, "" if nothing is left to do."""
     status = claimed.claim["status"]
-    pending = conditions.find(status.get("conditions"), "FileSystemResizePending")
+    pending = conditions.find_condition(status.get("conditions"), "FileSystemResizePending")
     progress = status.get("allocatedResourceStatuses", {}).get("storage")
     if pending.get("status") != "True" and progress not in _WAITS_FOR_NODE:
         return ""

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.client.kubernetes.objects import Kubernetes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
 _NODES: Final = Resource("v1", "nodes")

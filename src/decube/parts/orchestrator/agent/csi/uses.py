@@ -14,7 +14,7 @@ from decube.pb.csi.csi_pb2 import VolumeCapability
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _MODE = VolumeCapability.AccessMode
 _MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.csi.places import Places, Record
     from decube.parts.orchestrator.agent.csi.uses import Use
     from decube.parts.orchestrator.agent.references import Claimed, References
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _REPORT_S: Final = 10.0
 _log = structlog.get_logger("decube.agent")

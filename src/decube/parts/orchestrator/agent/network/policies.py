@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policy_plan import Policy
     from decube.parts.orchestrator.agent.network.policy_rules import Wanted
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.node_problems import NodeProblems
 
 _POLICIES: Final = Resource("networking.k8s.io/v1", "networkpolicies")

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.paths import Paths
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.node_problems import NodeProblems
 
 _NODES: Final = Resource("v1", "nodes")

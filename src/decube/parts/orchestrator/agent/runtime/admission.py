@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.strategies.core.values import SAFE_SYSCT
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.model.resource_lists import Amounts
 
 _CRITICAL: Final = 2_000_000_000

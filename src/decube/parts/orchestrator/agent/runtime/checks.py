@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _OK, _REDIRECTS_END = 200, 400
 _HEADER_BYTES_MAX: Final = 16 * 1024

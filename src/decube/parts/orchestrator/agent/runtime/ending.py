@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerState
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.agent.runtime.runs import Runs
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 _AFTER_HOOK_S: Final = 2.0

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import ContainerState
     from decube.parts.orchestrator.agent.events import Events
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 class Hooks:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.references import References
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _FIRST_S, _LONGEST_S = 10.0, 300.0
 _DOUBLINGS_MAX: Final = 5

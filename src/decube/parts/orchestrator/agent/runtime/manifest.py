@@ -10,21 +10,20 @@ from decube.kit.errors import Invalid
 from decube.kit.manifest_yaml import KUBECTL, list_items
 from decube.kit.yaml_documents import YamlError, parse_document, parse_documents
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.field_errors import Causes
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.pod_references import needs_of
 from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.metadata import begin, refuse_invalid
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
-_PODS: Final = kind_of("v1", "Pod")
 _UID_LETTERS: Final = 32
 
 
@@ -34,18 +33,18 @@ def static_pod(text: str, node: str, now: datetime) -> Object:
     text = text.removeprefix("\ufeff")
     try:
         return _pod_of(_only_object(text), uid, node, now)
-    except (YamlError, Refused, Invalid) as error:
+    except (YamlError, StatusError, Invalid) as error:
         # An earlier release read these files like settings: no-break spaces indent, and `y` is
         # text. An upgrade must not stop their pods.
-        with suppress(YamlError, Refused, Invalid):
+        with suppress(YamlError, StatusError, Invalid):
             if isinstance(sent := parse_document(text), dict):
                 return _pod_of(sent, uid, node, now)
         raise Invalid(str(error)) from error
 
 
 def _pod_of(sent: Object, uid: str, node: str, now: datetime) -> Object:
-    """Return a validated pod. Raises `Refused` and `Invalid`."""
-    pod = accept(_PODS, sent, WriteOptions(validation="Strict"))
+    """Return a validated pod. Raises `StatusError` and `Invalid`."""
+    pod = accept(PODS, sent, WriteOptions(validation="Strict"))
     _complete(pod, uid, node, now)
     if needs := needs_of(pod):
         title, _, name = min(needs)
@@ -66,8 +65,8 @@ def _only_object(text: str) -> Object:
 
 
 def _complete(pod: Object, uid: str, node: str, now: datetime) -> None:
-    """Set what the API would set, and check the pod. Raises `Refused`."""
-    metadata, spec, rules, causes = pod["metadata"], pod["spec"], rules_of(_PODS), Causes()
+    """Set what the API would set, and check the pod. Raises `StatusError`."""
+    metadata, spec, rules, causes = pod["metadata"], pod["spec"], strategy_of(PODS), FieldErrors()
     begin(metadata, uid, rfc3339(now))
     metadata["name"] = f"{metadata.get('name', '')}-{node}"
     metadata.setdefault("namespace", "default")
@@ -80,4 +79,4 @@ def _complete(pod: Object, uid: str, node: str, now: datetime) -> None:
     rules.default(pod)
     rules.prepare_create(pod)
     rules.check_create(pod, causes)
-    refuse_invalid(_PODS, pod, rules.check_name, causes)
+    refuse_invalid(PODS, pod, rules.check_name, causes)

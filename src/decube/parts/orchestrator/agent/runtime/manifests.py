@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _log = structlog.get_logger("decube.agent")
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.containers.types import Names
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _LABEL_MAX: Final = 63
 _RESOLVER: Final = Path("/etc/resolv.conf")

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.statuses import Reason
     from decube.parts.orchestrator.agent.runtime.wanted import Facts
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 _ENDED_MAX: Final = 10_000

@@ -9,19 +9,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from decube.parts.orchestrator.agent.runtime.runs import (
-    is_outdated,
-    is_sidecar,
-    pause_s,
-    stop_order,
-)
+from decube.parts.orchestrator.agent.runtime.runs import is_outdated, pause_s, stop_order
+from decube.parts.orchestrator.model.pods import is_sidecar
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.containers.types import ContainerState
     from decube.parts.orchestrator.agent.runtime.runs import Runs
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _NANO = 10**9
 ENDED = ("Succeeded", "Failed")

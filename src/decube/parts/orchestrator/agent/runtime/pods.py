@@ -10,9 +10,10 @@ import structlog
 from decube.client.kubernetes.following import Follower
 from decube.client.kubernetes.pods import PODS
 from decube.kit.errors import DecubeError, Unimplemented
-from decube.parts.orchestrator.agent.runtime.static_pods import mirrored, place_of
+from decube.parts.orchestrator.agent.runtime.static_pods import mirrored
 from decube.parts.orchestrator.agent.runtime.wanted import UID
 from decube.parts.orchestrator.agent.runtime.worker import PodWorker
+from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.registry.records import is_record
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerState, PodState
     from decube.parts.orchestrator.agent.runtime.admission import Admission, Refusal
     from decube.parts.orchestrator.agent.runtime.node import Node
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _LOOK_S: Final = 1.0
 _States = dict[str, set[tuple[str, object]]]
@@ -102,10 +103,10 @@ class Pods:
         """Begin new static pods, each after the former one with its name has ended."""
         static = self._node.static
         static.read()
-        taken = {place_of(worker.pod) for worker in self._workers.values()}
+        taken = {key_of(worker.pod) for worker in self._workers.values()}
         for uid, pod in static.pods.items():
-            if uid not in self._workers and place_of(pod) not in taken:
-                taken.add(place_of(pod))
+            if uid not in self._workers and key_of(pod) not in taken:
+                taken.add(key_of(pod))
                 self._begin(uid, PodWorker(self._node, pod, self._refusal_of))
 
     async def _watch_static(self) -> None:

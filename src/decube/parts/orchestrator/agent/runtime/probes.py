@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerState
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.runtime.runs import Runs
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _KINDS: Final = {
     "startupProbe": "Startup",

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.agent.references import NotConfigured
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 def refuse_unsupported(pod: Object, container: Object) -> None:

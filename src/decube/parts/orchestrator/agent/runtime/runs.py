@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.parts.orchestrator.model.pods import is_sidecar
+
 if TYPE_CHECKING:
     from decube.containers.types import ContainerState, PodState
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 FAILURES: Final = "agent.decube.io/failures"
 """The annotation of a container: how often it has ended in a row before this start."""
@@ -58,11 +60,6 @@ def pause_s(run: ContainerState) -> int:
 def is_outdated(container: Object, run: ContainerState) -> bool:
     """Return whether the pod names another image than the one with which a run began."""
     return IMAGE in run.annotations and run.annotations[IMAGE] != container["image"]
-
-
-def is_sidecar(container: Object) -> bool:
-    """Return whether an init container runs beside the others, and does not end."""
-    return container.get("restartPolicy") == "Always"
 
 
 def stop_order(pod: Object, runs: Runs) -> tuple[list[ContainerState], list[ContainerState]]:

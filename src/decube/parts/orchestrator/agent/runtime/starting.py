@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.planning import Step
     from decube.parts.orchestrator.agent.runtime.runs import Runs
     from decube.parts.orchestrator.agent.runtime.statuses import Reason
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _RETRY_S = 2.0
 

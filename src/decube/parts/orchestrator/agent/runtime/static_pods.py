@@ -13,13 +13,14 @@ from decube.client.kubernetes.objects import Resource
 from decube.client.kubernetes.pods import PODS, delete_stopped
 from decube.kit.errors import AlreadyExists, Conflict, NotFound
 from decube.parts.orchestrator.agent.runtime.planning import ENDED
+from decube.parts.orchestrator.model.metadata import key_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.client.kubernetes.objects import Kubernetes
     from decube.parts.orchestrator.agent.runtime.manifests import Manifests
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 MIRROR: Final = "kubernetes.io/config.mirror"
 """The annotation of a mirror, with the id of the pod."""
@@ -50,7 +51,7 @@ class StaticPods:
         if (uid := mirrored(pod)) is None:
             return pod
         found = self.pods.get(uid)
-        if found is None or place_of(found) != place_of(pod):
+        if found is None or key_of(found) != key_of(pod):
             return None
         self._mirrors[uid] = pod["metadata"]["uid"]
         status = dict(pod.get("status", {}))
@@ -78,12 +79,12 @@ class StaticPods:
             if uid is None:
                 continue
             found = self.pods.get(uid)
-            is_right = found is not None and place_of(found) == place_of(pod)
+            is_right = found is not None and key_of(found) == key_of(pod)
             if not is_right or pod["metadata"].get("deletionTimestamp"):
                 with suppress(NotFound, Conflict):
                     await delete_stopped(self._api, pod)
         for uid, pod in list(self.pods.items()):
-            if place_of(pod) not in present:
+            if key_of(pod) not in present:
                 with suppress(AlreadyExists):
                     await self._create(uid, pod)
 
@@ -112,8 +113,3 @@ def mirrored(pod: Object) -> str | None:
     """Return the id of the static pod that a pod of the API shows, None if it is not a mirror."""
     found: str | None = pod["metadata"].get("annotations", {}).get(MIRROR)
     return found
-
-
-def place_of(pod: Object) -> tuple[str, str]:
-    """Return the namespace and name of a pod."""
-    return pod["metadata"]["namespace"], pod["metadata"]["name"]

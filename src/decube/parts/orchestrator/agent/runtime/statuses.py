@@ -7,15 +7,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.runtime.planning import ENDED, has_ended
-from decube.parts.orchestrator.agent.runtime.runs import is_sidecar, pause_s
+from decube.parts.orchestrator.agent.runtime.runs import pause_s
 from decube.parts.orchestrator.model.conditions import with_condition
+from decube.parts.orchestrator.model.pods import is_sidecar
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.containers.types import ContainerState
     from decube.parts.orchestrator.agent.runtime.runs import Runs
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _NANO: Final = 10**9
 _LOST: Final = 137

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.containers.types import Container, Pod, Port, Security
 from decube.parts.orchestrator.agent.runtime.names import hostname_of, names_of
-from decube.parts.orchestrator.agent.runtime.runs import FAILURES, IMAGE, failures_of, is_sidecar
+from decube.parts.orchestrator.agent.runtime.runs import FAILURES, IMAGE, failures_of
+from decube.parts.orchestrator.model.pods import is_sidecar
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.containers.types import ContainerState, Mount
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 NAME: Final = "io.kubernetes.pod.name"
 NAMESPACE: Final = "io.kubernetes.pod.namespace"

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.agent.runtime.planning import Step
     from decube.parts.orchestrator.agent.runtime.runs import Runs
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
 _OVER: Final = -1.0

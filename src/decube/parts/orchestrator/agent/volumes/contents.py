@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.agent.references import References
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 KINDS: Final = ("configMap", "secret", "downwardAPI", "projected")
 _MODE: Final = 0o644

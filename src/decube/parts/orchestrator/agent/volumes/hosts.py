@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.agent.runtime.names import own_names
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _OF_MACHINE: Final = Path("/etc/hosts")
 _START: Final = """\

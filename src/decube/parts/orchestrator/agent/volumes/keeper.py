@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.references import References
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _SPREADS: Final = {"HostToContainer": "in", "Bidirectional": "both"}
 _REFRESH_S: Final = 60.0

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.objects import Kubernetes
     from decube.client.kubernetes.sharing import SharedFollower
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.node_problems import NodeProblems
 
 _VOLUMES: Final = Resource("v1", "persistentvolumes")

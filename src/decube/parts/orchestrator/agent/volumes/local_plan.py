@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.local_volumes import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 class VolumePlan(NamedTuple):

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.agent.references import NotConfigured
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _CHECKS: Final[dict[str, Callable[[int], bool]]] = {
     "Directory": stat.S_ISDIR,

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.apiserver.tables.columns import Column
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.types import KeyValue
 
 _TABLES: Final[Mapping[str, Sequence[Column]]] = {

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, NONE, 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _SHOWN_MAX: Final = 2
 _OF_PODS: Final = ("Resource", "ContainerResource")

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ROLE: Final = "node-role.kubernetes.io/"
 

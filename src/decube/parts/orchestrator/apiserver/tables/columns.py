@@ -14,7 +14,7 @@ from decube.model.label_selector import LabelSelector
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
     Cell = Callable[[Object, datetime], Any]
 

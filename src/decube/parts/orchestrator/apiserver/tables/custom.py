@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom import types
 
 _TYPES: Final = {"integer": int, "number": float, "boolean": bool}

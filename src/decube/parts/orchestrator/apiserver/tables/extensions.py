@@ -14,12 +14,12 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     duration,
     number_of,
 )
-from decube.parts.orchestrator.model.conditions import find
+from decube.parts.orchestrator.model.conditions import find_condition
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _UNSET: Final = "<unset>"
 
@@ -51,7 +51,7 @@ def _api_service(item: Object, _: datetime) -> str:
 
 
 def _is_available(item: Object, _: datetime) -> str:
-    found = find(item.get("status", {}).get("conditions"), "Available")
+    found = find_condition(item.get("status", {}).get("conditions"), "Available")
     if not found:
         return "Unknown"
     return "True" if found["status"] == "True" else f"{found['status']} ({found.get('reason')})"

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _MODES: Final = {
     "ReadWriteOnce": "RWO",

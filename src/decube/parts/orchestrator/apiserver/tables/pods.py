@@ -11,7 +11,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, NONE, 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ENDED: Final = ("Succeeded", "Failed")
 

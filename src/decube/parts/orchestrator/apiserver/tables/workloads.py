@@ -19,7 +19,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _JOB_STATES: Final = (
     ("Complete", "Complete"),

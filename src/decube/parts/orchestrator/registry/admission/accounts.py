@@ -5,15 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.registry.metadata import generated_name
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
-_PODS: Final = kind_of("v1", "Pod")
-_ACCOUNTS: Final = kind_of("v1", "ServiceAccount")
 _DEFAULT: Final = "default"
 _DEFAULT_S_MAX: Final = 2.0
 """How long a pod in a new namespace waits for the account that a controller creates."""
@@ -23,13 +21,13 @@ _TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S1
 _TOKEN_S: Final = 3607
 
 
-async def use_account(pod: Object, known: Known | None) -> None:
+async def use_account(pod: Object, known: Listers | None) -> None:
     """Complete a pod from its account. Raises `Refused`."""
     metadata, spec = pod["metadata"], pod["spec"]
     if _MIRROR in metadata.get("annotations", {}):
         if spec.get("serviceAccountName"):
             text = "a mirror pod may not reference service accounts"
-            raise forbidden(_PODS, metadata.get("name", ""), text)
+            raise forbidden(PODS, metadata.get("name", ""), text)
         return
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = _DEFAULT
@@ -41,17 +39,17 @@ async def use_account(pod: Object, known: Known | None) -> None:
         spec["imagePullSecrets"] = spec.get("imagePullSecrets") or [*secrets]
 
 
-async def _account(pod: Object, known: Known) -> Object:
+async def _account(pod: Object, known: Listers) -> Object:
     metadata, name = pod["metadata"], pod["spec"]["serviceAccountName"]
     namespace = metadata["namespace"]
     wait_s = _DEFAULT_S_MAX if name == _DEFAULT else 0.0
-    account = await known.get(_ACCOUNTS, namespace, name, wait_s=wait_s)
+    account = await known.get(SERVICE_ACCOUNTS, namespace, name, wait_s=wait_s)
     if account is None:
         text = (
             f"error looking up service account {namespace}/{name}: "
             f'serviceaccount "{name}" not found'
         )
-        raise forbidden(_PODS, metadata.get("name", ""), text)
+        raise forbidden(PODS, metadata.get("name", ""), text)
     return account
 
 

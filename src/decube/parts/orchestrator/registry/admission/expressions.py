@@ -10,8 +10,9 @@ from decube.parts.orchestrator.registry.custom.rule_messages import Evaluation, 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
 
@@ -70,7 +71,7 @@ class Expression(NamedTuple):
 
 
 async def check_expressions(
-    process: RuleProcess, expressions: Sequence[Expression], causes: Causes
+    process: RuleProcess, expressions: Sequence[Expression], causes: FieldErrors
 ) -> None:
     """Add the causes why expressions cannot be compiled."""
     for wanted in dict.fromkeys(one.wanted for one in expressions):

@@ -7,62 +7,65 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    LIMIT_RANGES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+)
 from decube.parts.orchestrator.model.resource_lists import Amounts, amounts_of_pod, read_amounts
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.model.quantities import Quantity
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
-RANGES: Final = kind_of("v1", "LimitRange")
-_PODS: Final = kind_of("v1", "Pod")
-_CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
 _FAULTS_MAX: Final = 256
 _NOTE: Final = "kubernetes.io/limit-ranger"
 
 
-async def set_usual_resources(pod: Object, known: Known | None) -> None:
+async def set_usual_resources(pod: Object, known: Listers | None) -> None:
     """Set the defaults of containers."""
-    ranges = [] if known is None else await known.all(RANGES, pod["metadata"]["namespace"])
+    ranges = [] if known is None else await known.all(LIMIT_RANGES, pod["metadata"]["namespace"])
     for one in ranges:
         await offload(await _weight(pod, one), _set_defaults, pod, one["spec"].get("limits") or ())
 
 
-async def check_limits(pod: Object, known: Known | None) -> None:
+async def check_limits(pod: Object, known: Listers | None) -> None:
     """Check the limits of a complete pod. Raises `Refused`."""
-    ranges = [] if known is None else await known.all(RANGES, pod["metadata"]["namespace"])
+    ranges = [] if known is None else await known.all(LIMIT_RANGES, pod["metadata"]["namespace"])
     for one in ranges:
         found = (
             fault for limit in one["spec"].get("limits") or () for fault in _faults(pod, limit)
         )
         if faults := await offload(await _weight(pod, one), _first, found):
-            raise forbidden(_PODS, pod["metadata"].get("name", ""), _joined(faults))
+            raise forbidden(PODS, pod["metadata"].get("name", ""), _joined(faults))
 
 
-async def check_claim_limits(claim: Object, known: Known | None) -> None:
+async def check_claim_limits(claim: Object, known: Listers | None) -> None:
     """Check how much storage is requested. Raises `Refused`."""
-    ranges = [] if known is None else await known.all(RANGES, claim["metadata"]["namespace"])
+    ranges = [] if known is None else await known.all(LIMIT_RANGES, claim["metadata"]["namespace"])
     requests = read_amounts(claim["spec"].get("resources", {}).get("requests"))
     for one in ranges:
         faults = [
             fault
             for limit in one["spec"].get("limits") or ()
-            if limit["type"] == _CLAIMS.kind
+            if limit["type"] == PERSISTENT_VOLUME_CLAIMS.kind
             for fault in _range_faults(limit, requests, None)
         ]
         if faults:
-            raise forbidden(_CLAIMS, claim["metadata"].get("name", ""), _joined(faults))
+            raise forbidden(
+                PERSISTENT_VOLUME_CLAIMS, claim["metadata"].get("name", ""), _joined(faults)
+            )
 
 
 async def _weight(pod: Object, limit_range: Object) -> int:
     """Return the weight of comparing each container with each limit."""
     containers = len(pod["spec"]["containers"] or ()) + len(pod["spec"].get("initContainers", ()))
-    limits = await weight_of(RANGES, {"spec": limit_range["spec"]})
-    return await weight_of(_PODS, pod) + containers * limits // 10
+    limits = await weight_of(LIMIT_RANGES, {"spec": limit_range["spec"]})
+    return await weight_of(PODS, pod) + containers * limits // 10
 
 
 def _first(faults: Iterator[str]) -> list[str]:

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.errors import not_found
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import NAMESPACES
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
-    from decube.parts.orchestrator.registry.known import Known
-
-NAMESPACES: Final = kind_of("v1", "Namespace")
+    from decube.parts.orchestrator.registry.known import Listers
 
 
 class Match:
@@ -31,7 +30,7 @@ class Match:
         self._namespaces = read_selector(source.get("namespaceSelector") or {})
         self._objects = read_selector(source.get("objectSelector") or {})
 
-    async def kind_for(self, request: AdmissionRequest, known: Known) -> ResourceKind | None:
+    async def kind_for(self, request: AdmissionRequest, known: Listers) -> ResourceKind | None:
         """Return the kind in the version that the rules have, None for other requests.
 
         Raises `Refused` if the namespace does not exist.
@@ -58,14 +57,14 @@ class Match:
             if item is not None and "metadata" in item
         )
 
-    async def _is_in_namespace(self, request: AdmissionRequest, known: Known) -> bool:
+    async def _is_in_namespace(self, request: AdmissionRequest, known: Listers) -> bool:
         if not self._namespaces.requirements or not request.namespace:
             return True
         namespace = await namespace_of(request, known)
         return self._namespaces.matches(namespace["metadata"].get("labels") or {})
 
 
-async def namespace_of(request: AdmissionRequest, known: Known) -> Object:
+async def namespace_of(request: AdmissionRequest, known: Listers) -> Object:
     """Return the namespace of a request, with what the request changes. Raises `Refused`."""
     is_whole = request.kind.title == "namespaces" and not request.client.subresource
     found = request.item if is_whole else None

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.local_volumes import (
 from decube.parts.orchestrator.model.pod_references import needs_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
 
 _MIRROR: Final = "kubernetes.io/config.mirror"

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.scales import scale_of, scaled
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
 
 _SCALE: Final = "scale"

@@ -29,10 +29,11 @@ from decube.parts.orchestrator.registry.admission.storage import protect_claim, 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
-    Plugin = Callable[[Object, Known | None], Awaitable[None]]
+    Plugin = Callable[[Object, Listers | None], Awaitable[None]]
 
 PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
     "pods": (set_usual_resources, use_account, set_priority, use_runtime, check_limits),
@@ -43,7 +44,7 @@ PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
 }
 
 
-async def admit(kind: ResourceKind, item: Object, known: Known | None) -> None:
+async def admit(kind: ResourceKind, item: Object, known: Listers | None) -> None:
     """Complete a new object. Raises `Refused`."""
     for plugin in PLUGINS.get(kind.title, ()):
         await plugin(item, known)

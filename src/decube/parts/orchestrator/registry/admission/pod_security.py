@@ -18,24 +18,22 @@ import structlog
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden, invalid
-from decube.parts.orchestrator.model.field_errors import Causes
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
 from decube.parts.orchestrator.registry.rows import decode
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.pod_standards import Violation
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
 _PREFIX: Final = "pod-security.kubernetes.io/"
 _LEVELS: Final = ("privileged", "baseline", "restricted")
 _VERSION: Final = re.compile(r"latest|v1\.(0|[1-9][0-9]*)")
-_NAMESPACES: Final = kind_of("v1", "Namespace")
-_PODS: Final = kind_of("v1", "Pod")
 _TEMPLATE: Final = ("spec", "template")
 _PATHS: Final[Mapping[str, tuple[str, ...]]] = {
     "pods": (),
@@ -49,7 +47,7 @@ _PATHS: Final[Mapping[str, tuple[str, ...]]] = {
     "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE),
 }
 """Where the objects of a kind have their pod."""
-SECURED: Final = frozenset({_NAMESPACES.title, *_PATHS})
+SECURED: Final = frozenset({NAMESPACES.title, *_PATHS})
 _EXISTING_MAX: Final = 3000
 _log = structlog.get_logger("decube.kubernetes")
 
@@ -78,31 +76,31 @@ class _Standard(NamedTuple):
         return found and f"PodSecurity {self}: {found}"
 
 
-async def check_pod_security(request: AdmissionRequest, known: Known) -> None:
+async def check_pod_security(request: AdmissionRequest, known: Listers) -> None:
     """Check an object of a kind in `SECURED`. Raises `Refused`."""
-    item, is_pod = request.item, request.kind is _PODS
+    item, is_pod = request.item, request.kind is PODS
     if item is None or request.client.subresource not in ("", "ephemeralcontainers"):
         return
-    if request.kind is _NAMESPACES:
+    if request.kind is NAMESPACES:
         await _check_namespace(request, item, known)
         return
-    row = await known.current_row(_NAMESPACES, "", request.namespace)
+    row = await known.current_row(NAMESPACES, "", request.namespace)
     if row is None or _PREFIX.encode() not in row.value:
         return
     if is_pod and request.old is not None and _images(item) == _images(request.old):
         return
-    labels = _labels(decode(_NAMESPACES, row.value, 0))
+    labels = _labels(decode(NAMESPACES, row.value, 0))
     await offload(await weight_of(request.kind, item), _check_pod, request, item, labels)
 
 
 def _check_pod(request: AdmissionRequest, item: Object, labels: Mapping[str, str]) -> None:
     """Check the pod in an object by the labels of its namespace. Raises `Refused`."""
-    is_pod = request.kind is _PODS
+    is_pod = request.kind is PODS
     for name in _PATHS[request.kind.title]:
         item = item.get(name) or {"metadata": {}, "spec": {}}
     enforced, warned = _standard(labels, "enforce"), _standard(labels, "warn")
     if is_pod and (fault := enforced.fault(item)):
-        raise forbidden(_PODS, request.name, f"violates {fault}")
+        raise forbidden(PODS, request.name, f"violates {fault}")
     if f"{_PREFIX}warn" not in labels:
         warned = _Standard(enforced.level, labels.get(f"{_PREFIX}warn-version", enforced.version))
     if _VERSION.fullmatch(warned.version) and (fault := warned.fault(item)):
@@ -112,18 +110,18 @@ def _check_pod(request: AdmissionRequest, item: Object, labels: Mapping[str, str
         _log.warning("an object breaks a standard for pods", object=name, error=fault)
 
 
-async def _check_namespace(request: AdmissionRequest, item: Object, known: Known) -> None:
+async def _check_namespace(request: AdmissionRequest, item: Object, known: Listers) -> None:
     labels, before = _labels(item), _labels(request.old or {"metadata": {}})
-    causes = Causes()
+    causes = FieldErrors()
     for key, value in labels.items():
         if key.startswith(_PREFIX) and before.get(key) != value:
             _check_label(key, value, causes)
     if causes:
-        raise invalid(_NAMESPACES, request.name, causes)
+        raise invalid(NAMESPACES, request.name, causes)
     standard = _standard(labels, "enforce")
     if request.old is None or standard in (_standard(before, "enforce"), ("privileged", "latest")):
         return
-    pods = await known.some(_PODS, request.name, _EXISTING_MAX)
+    pods = await known.some(PODS, request.name, _EXISTING_MAX)
     if found := sorted(_existing(standard, pods)):
         title = (
             f'existing pods in namespace "{request.name}" violate the new PodSecurity enforce '
@@ -132,7 +130,7 @@ async def _check_namespace(request: AdmissionRequest, item: Object, known: Known
         request.client.warnings += (title, *found)
 
 
-def _check_label(key: str, value: str, causes: Causes) -> None:
+def _check_label(key: str, value: str, causes: FieldErrors) -> None:
     mode, _, suffix = key.removeprefix(_PREFIX).partition("-")
     field = f"metadata.labels[{key}]"
     if mode not in ("enforce", "warn", "audit"):

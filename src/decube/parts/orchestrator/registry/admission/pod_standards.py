@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.strategies.core.values import SAFE_SYSCT
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _CAPABILITIES: Final = frozenset({
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD",

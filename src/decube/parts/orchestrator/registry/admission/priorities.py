@@ -5,15 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import PODS, PRIORITY_CLASSES
 from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_VALUES
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
-_PODS: Final = kind_of("v1", "Pod")
-CLASSES: Final = kind_of("scheduling.k8s.io/v1", "PriorityClass")
 _NODE_CRITICAL: Final = (
     "Used for system critical pods that must not be moved from their current node."
 )
@@ -37,13 +35,13 @@ BUILT_IN: Final[tuple[Object, ...]] = (
 _USUAL: Final[Object] = {"value": 0, "preemptionPolicy": "PreemptLowerPriority"}
 
 
-async def set_priority(pod: Object, known: Known | None) -> None:
+async def set_priority(pod: Object, known: Listers | None) -> None:
     """Set the priority of a pod. Raises `Refused`."""
     spec, name = pod["spec"], pod["metadata"].get("name", "")
     wanted = spec.get("priorityClassName", "")
     found = await _class_of(wanted, known)
     if found is None:
-        raise forbidden(_PODS, name, f"no PriorityClass with name {wanted} was found")
+        raise forbidden(PODS, name, f"no PriorityClass with name {wanted} was found")
     if "metadata" in found:
         spec["priorityClassName"] = found["metadata"]["name"]
     for field, title, value in (
@@ -57,30 +55,30 @@ async def set_priority(pod: Object, known: Known | None) -> None:
                 f"the {title} ({spec[field]}) must not be provided in pod spec; priority admission "
                 f"controller computed {value} from the given PriorityClass name"
             )
-            raise forbidden(_PODS, name, text)
+            raise forbidden(PODS, name, text)
         spec[field] = value
 
 
-async def _class_of(name: str, known: Known | None) -> Object | None:
+async def _class_of(name: str, known: Listers | None) -> Object | None:
     """Return the class with a name, or the default one without a name."""
     if known is None:
         built_in = (one for one in BUILT_IN if one["metadata"]["name"] == name)
         found = next(built_in, None) if name else _USUAL
         return found and {**found, "preemptionPolicy": "PreemptLowerPriority"}
     if name:
-        return await known.get(CLASSES, "", name)
-    defaults = [one for one in await known.all(CLASSES) if one.get("globalDefault")]
+        return await known.get(PRIORITY_CLASSES, "", name)
+    defaults = [one for one in await known.all(PRIORITY_CLASSES) if one.get("globalDefault")]
     return min(defaults, key=lambda one: int(one["value"]), default=_USUAL)
 
 
-async def check_priority_class(item: Object, known: Known | None) -> None:
+async def check_priority_class(item: Object, known: Listers | None) -> None:
     """Refuse a second default class. Raises `Refused`."""
     if known is None or not item.get("globalDefault"):
         return
-    for other in await known.all(CLASSES):
+    for other in await known.all(PRIORITY_CLASSES):
         if other.get("globalDefault"):
             text = (
                 f"PriorityClass {other['metadata']['name']} is already marked as default. Only one "
                 "default can exist"
             )
-            raise forbidden(CLASSES, item["metadata"]["name"], text)
+            raise forbidden(PRIORITY_CLASSES, item["metadata"]["name"], text)

@@ -7,7 +7,8 @@ from typing import Any, Final, Literal
 import msgspec
 
 from decube.access.users import AUTHENTICATED, User
-from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 Operation = Literal["CREATE", "UPDATE", "DELETE", "CONNECT"]

@@ -28,13 +28,14 @@ from decube.parts.orchestrator.registry.admission.reinvocation import Again
 from decube.parts.orchestrator.registry.admission.storage import check_growth
 from decube.parts.orchestrator.registry.admission.webhooks.dispatching import Webhooks
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
 _CONFIGURATIONS: Final = "admissionregistration.k8s.io"
 _CONFIGURING: Final = tuple(
@@ -82,7 +83,7 @@ class Changes(Protocol):
 class Reviews:
     """Reviews requests with what the caches of this server have."""
 
-    def __init__(self, known: Known | None, process: RuleProcess) -> None:
+    def __init__(self, known: Listers | None, process: RuleProcess) -> None:
         self._known = known
         self._webhooks = None if known is None else Webhooks(known, process, _completed)
         self._changes = None if known is None else MutatingPolicies(known, process, _completed)
@@ -148,5 +149,5 @@ def _completed(request: AdmissionRequest, patched: Object) -> Object:
             metadata[name] = before[name]
         else:
             metadata.pop(name, None)
-    rules_of(request.kind).default(item)
+    strategy_of(request.kind).default(item)
     return item

@@ -2,30 +2,27 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import PODS, RUNTIME_CLASSES
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.known import Known
-
-_PODS: Final = kind_of("v1", "Pod")
-_CLASSES: Final = kind_of("node.k8s.io/v1", "RuntimeClass")
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
 
-async def use_runtime(pod: Object, known: Known | None) -> None:
+async def use_runtime(pod: Object, known: Listers | None) -> None:
     """Complete a pod from its RuntimeClass. Raises `Refused`."""
     if known is None:
         return
     spec, pod_name = pod["spec"], pod["metadata"].get("name", "")
     name, found = spec.get("runtimeClassName"), None
     if name is not None:
-        found = await known.get(_CLASSES, "", name)
+        found = await known.get(RUNTIME_CLASSES, "", name)
         if found is None:
             text = f'pod rejected: RuntimeClass "{name}" not found'
-            raise forbidden(_PODS, pod_name, text)
+            raise forbidden(PODS, pod_name, text)
     overhead = (found or {}).get("overhead", {}).get("podFixed")
     if spec.get("overhead") and spec["overhead"] != overhead:
         text = (
@@ -33,7 +30,7 @@ async def use_runtime(pod: Object, known: Known | None) -> None:
             if overhead
             else "Pod Overhead set without corresponding RuntimeClass defined Overhead"
         )
-        raise forbidden(_PODS, pod_name, f"pod rejected: {text}")
+        raise forbidden(PODS, pod_name, f"pod rejected: {text}")
     if overhead:
         spec["overhead"] = dict(overhead)
     scheduling = (found or {}).get("scheduling", {})
@@ -44,7 +41,7 @@ async def use_runtime(pod: Object, known: Known | None) -> None:
                 f"conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}; "
                 f"pod.spec.nodeSelector[{key}] = {selector[key]}"
             )
-            raise forbidden(_PODS, pod_name, text)
+            raise forbidden(PODS, pod_name, text)
     if selector:
         spec["nodeSelector"] = selector
     tolerations = spec.get("tolerations", [])

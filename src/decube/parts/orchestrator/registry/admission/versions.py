@@ -9,7 +9,8 @@ import msgspec
 from decube.parts.orchestrator.registry.admission.requests import in_version
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.registry.custom.conversion import Converter
 

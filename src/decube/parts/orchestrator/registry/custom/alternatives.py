@@ -10,8 +10,8 @@ from decube.parts.orchestrator.registry.custom.patterns import matcher
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _LISTS: Final = ("allOf", "anyOf", "oneOf")
 _INT_OR_STRING: Final = [{"type": "integer"}, {"type": "string"}]
@@ -33,7 +33,7 @@ _FORBIDDEN: Final = {
 
 
 def check_alternatives(
-    schema: Object, described: Object, path: str, described_at: str, causes: Causes
+    schema: Object, described: Object, path: str, described_at: str, causes: FieldErrors
 ) -> None:
     """Check the alternatives of a schema. `described` has the types of the same value."""
     if pattern := schema.get("pattern"):
@@ -58,7 +58,7 @@ def _alternatives(schema: Object, path: str) -> Iterator[tuple[str, Object]]:
 
 
 def _check_nested(
-    schema: Object, described: Object, path: str, described_at: str, causes: Causes
+    schema: Object, described: Object, path: str, described_at: str, causes: FieldErrors
 ) -> None:
     path, described_at = abridged(path), abridged(described_at)
     for name, text in _FORBIDDEN.items():

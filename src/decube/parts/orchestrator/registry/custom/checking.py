@@ -9,14 +9,14 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.document_limits import abridged
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.field_errors import Cause, Causes
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrors
 from decube.parts.orchestrator.registry.custom.numbers import check_number
 from decube.parts.orchestrator.registry.custom.patterns import matcher, program_size
 from decube.parts.orchestrator.registry.custom.value_formats import FORMATS, plain_name
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 NEW: Final = object()
 """The old value of one that is new."""
@@ -30,7 +30,7 @@ _NAMES: Final = {str: "string", bool: "boolean", int: "integer", float: "number"
 class Checker:
     """Checks values. `root` is the field of the whole value, "" for an object."""
 
-    def __init__(self, causes: Causes, root: str = "") -> None:
+    def __init__(self, causes: FieldErrors, root: str = "") -> None:
         self._causes = causes
         self._root = root
         self._steps = 0
@@ -61,10 +61,10 @@ class Checker:
             self._check_fields(value, schema, path, old)
 
     def _count(self, steps: int) -> None:
-        """Limit the work, which grows with both the object and the schema. Raises `Refused`."""
+        """Limit the work, which grows with both the object and the schema. Raises `StatusError`."""
         self._steps += steps
         if self._steps > _STEPS_MAX:
-            raise Refused(
+            raise StatusError(
                 "RequestEntityTooLarge",
                 f"validating the object takes more than {_STEPS_MAX} steps: split it, or simplify "
                 "the alternatives, enums and patterns of its schema",
@@ -150,12 +150,12 @@ class Checker:
         if "not" in schema and not self._results(value, [schema["not"]], path)[0]:
             self._composite(f'"{path}" must not validate the schema (not)')
 
-    def _results(self, value: Any, choices: list[Object], path: str) -> list[list[Cause]]:  # noqa: ANN401
+    def _results(self, value: Any, choices: list[Object], path: str) -> list[list[FieldError]]:  # noqa: ANN401
         """Return the causes of each schema."""
-        found: list[list[Cause]] = []
+        found: list[list[FieldError]] = []
         own = self._causes
         for schema in choices:
-            self._causes = Causes()
+            self._causes = FieldErrors()
             self.check(value, schema, path)
             found.append(self._causes)
         self._causes = own

@@ -11,12 +11,12 @@ from decube.parts.orchestrator.registry import formats
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.schemas import Schema
 
 
-def check_lists(value: Any, schema: Schema | None, path: str, causes: Causes) -> None:  # noqa: ANN401
+def check_lists(value: Any, schema: Schema | None, path: str, causes: FieldErrors) -> None:  # noqa: ANN401
     """Check that the items of sets, and the keys of maps, are unique."""
     if isinstance(value, list) and schema is not None:
         relation = schema.source.get("x-kubernetes-list-type")
@@ -42,7 +42,7 @@ def _repeated(items: list[Any], keys: list[str] | None) -> Iterator[tuple[int, A
             yield place, known
 
 
-def check_objects(value: Any, schema: Schema | None, path: str, causes: Causes) -> None:  # noqa: ANN401
+def check_objects(value: Any, schema: Schema | None, path: str, causes: FieldErrors) -> None:  # noqa: ANN401
     """Check the identity of objects within an object."""
     if schema is not None and schema.is_object and isinstance(value, dict):
         _check_identity(value, path, causes)
@@ -50,7 +50,7 @@ def check_objects(value: Any, schema: Schema | None, path: str, causes: Causes) 
         check_objects(item, inner, place, causes)
 
 
-def _check_identity(item: Object, path: str, causes: Causes) -> None:
+def _check_identity(item: Object, path: str, causes: FieldErrors) -> None:
     for name in ("apiVersion", "kind"):
         field = f"{path}.{name}"
         if name not in item:

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.admission.webhooks.answers import WebhookFailed
 from decube.parts.orchestrator.registry.admission.webhooks.calls import post
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
 _TIMEOUT_S: Final = 30
 _VERSIONS: Final = ("v1", "v1beta1")
@@ -42,12 +43,12 @@ _DECODER: Final = msgspec.json.Decoder(_Review)
 class Converter:
     """Asks the webhooks."""
 
-    def __init__(self, known: Known) -> None:
+    def __init__(self, known: Listers) -> None:
         self._known = known
         self._ids = RandomIds()
 
     async def convert(self, kind: ResourceKind, items: list[Object], version: str) -> list[Object]:
-        """Return objects with another `apiVersion`. Raises `Refused`."""
+        """Return objects with another `apiVersion`. Raises `StatusError`."""
         conversion = None if kind.custom is None else kind.custom.conversion
         old = [item for item in items if item["apiVersion"] != version]
         if conversion is None or not old:
@@ -59,7 +60,7 @@ class Converter:
         except WebhookFailed as error:
             reason = str(error).removeprefix("failed to call webhook: ")
             text = f"conversion webhook for {about} failed: {reason}"
-            raise Refused("InternalError", text) from error
+            raise StatusError("InternalError", text) from error
         return [item if item["apiVersion"] == version else next(new) for item in items]
 
     async def _ask(self, webhook: Object, items: list[Object], version: str) -> list[Object]:

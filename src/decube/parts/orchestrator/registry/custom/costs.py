@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.registry.custom.patterns import program_size
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.schemas import Schema
 
 # How many of each cost as much as a plain value.

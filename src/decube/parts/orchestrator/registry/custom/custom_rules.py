@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.custom.checking import NEW, Checker
 from decube.parts.orchestrator.registry.custom.content import check_lists, check_objects
 from decube.parts.orchestrator.registry.custom.json_paths import find
-from decube.parts.orchestrator.registry.strategies.base import Rules, keep
+from decube.parts.orchestrator.registry.strategies.base import Strategy, keep
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.types import CustomType
 
 _GO_TYPES: Final = {str: "string", float: "float64", bool: "bool", list: "[]interface {}"}
 _REPLICAS_MAX: Final = 2**31 - 1
 
 
-class CustomRules(Rules):
+class CustomRules(Strategy):
     """The rules of a custom kind."""
 
     def __init__(self, custom: CustomType) -> None:
@@ -44,7 +44,7 @@ class CustomRules(Rules):
         else:
             item["status"] = status
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new object."""
         schema = self._custom.schema
         Checker(causes).check(item, schema.source)
@@ -52,9 +52,9 @@ class CustomRules(Rules):
         check_objects(item, schema, "", causes)
         check_lists(item, schema, "", causes)
 
-    def check_update(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a changed object. What was wrong before can stay."""
-        schema, faults = self._custom.schema, Causes()
+        schema, faults = self._custom.schema, FieldErrors()
         Checker(causes).check(item, schema.source, old=before)
         self._check_scale(item, causes)
         check_objects(item, schema, "", causes)
@@ -62,7 +62,7 @@ class CustomRules(Rules):
         if not faults:
             check_lists(item, schema, "", causes)
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a changed status."""
         schema = self._custom.schema.fields.get("status")
         if schema is not None and "status" in item:
@@ -71,7 +71,7 @@ class CustomRules(Rules):
             check_lists(item["status"], schema, "status", causes)
         self._check_scale(item, causes)
 
-    def _check_scale(self, item: Object, causes: Causes) -> None:
+    def _check_scale(self, item: Object, causes: FieldErrors) -> None:
         scale = self._custom.scale
         if scale is None:
             return

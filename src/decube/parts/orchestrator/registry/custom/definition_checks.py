@@ -14,8 +14,8 @@ from decube.parts.orchestrator.registry.strategies.admission.webhooks import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS: Final = (
@@ -31,7 +31,7 @@ _AT_ROOT: Final = frozenset(
 )  # fmt: skip
 
 
-def check_spec(spec: Object, causes: Causes) -> None:
+def check_spec(spec: Object, causes: FieldErrors) -> None:
     """Check a spec."""
     _check_place(spec["group"], spec["scope"], causes)
     _check_names(spec["names"], causes)
@@ -45,7 +45,7 @@ def check_spec(spec: Object, causes: Causes) -> None:
     _check_conversion(spec["conversion"], causes)
 
 
-def _check_conversion(conversion: Object, causes: Causes) -> None:
+def _check_conversion(conversion: Object, causes: FieldErrors) -> None:
     strategy, webhook = conversion["strategy"], conversion.get("webhook")
     field = "spec.conversion"
     if strategy not in ("None", "Webhook"):
@@ -65,7 +65,7 @@ def _check_conversion(conversion: Object, causes: Causes) -> None:
     check_review_versions(versions, f"{field}.conversionReviewVersions", causes)
 
 
-def _check_place(group: str, scope: str, causes: Causes) -> None:
+def _check_place(group: str, scope: str, causes: FieldErrors) -> None:
     if not group:
         causes.required("spec.group")
     elif fault := formats.subdomain(group):
@@ -78,7 +78,7 @@ def _check_place(group: str, scope: str, causes: Causes) -> None:
         causes.unsupported("spec.scope", scope, ["Cluster", "Namespaced"])
 
 
-def _check_versions(versions: list[Object], causes: Causes) -> None:
+def _check_versions(versions: list[Object], causes: FieldErrors) -> None:
     for place, version in enumerate(versions):
         _check_version(version, f"spec.versions[{place}]", causes)
     if len({one["name"] for one in versions}) < len(versions):
@@ -88,7 +88,7 @@ def _check_versions(versions: list[Object], causes: Causes) -> None:
         causes.invalid("spec.versions", versions, text)
 
 
-def _check_names(names: Object, causes: Causes) -> None:
+def _check_names(names: Object, causes: FieldErrors) -> None:
     for field in ("plural", "singular", "kind", "listKind"):
         name, place = names.get(field, ""), f"spec.names.{field}"
         fault = formats.service_label(name.lower() if "ind" in field else name)
@@ -108,7 +108,7 @@ def _check_names(names: Object, causes: Causes) -> None:
         causes.invalid("spec.names.listKind", names["listKind"], text)
 
 
-def _check_version(version: Object, path: str, causes: Causes) -> None:
+def _check_version(version: Object, path: str, causes: FieldErrors) -> None:
     if fault := formats.service_label(version["name"]):
         causes.invalid(f"{path}.name", version["name"], fault)
     if "deprecationWarning" in version and not version.get("deprecated"):
@@ -134,7 +134,7 @@ def _check_version(version: Object, path: str, causes: Causes) -> None:
         _check_column(column, f"{path}.additionalPrinterColumns[{place}]", causes)
 
 
-def _check_scale(scale: Object, path: str, causes: Causes) -> None:
+def _check_scale(scale: Object, path: str, causes: FieldErrors) -> None:
     for field, roots in (
         ("specReplicasPath", (".spec",)),
         ("statusReplicasPath", (".status",)),
@@ -154,7 +154,7 @@ def _check_scale(scale: Object, path: str, causes: Causes) -> None:
             causes.invalid(place, text, "must be a json path in the dot notation")
 
 
-def _check_column(column: dict[str, Any], path: str, causes: Causes) -> None:
+def _check_column(column: dict[str, Any], path: str, causes: FieldErrors) -> None:
     if not column["name"]:
         causes.required(f"{path}.name")
     kind, name = column["type"], column.get("format", "")

@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.custom.definition_checks import check_spec
-from decube.parts.orchestrator.registry.strategies.base import Rules
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
 _APPROVAL: Final = "api-approved.kubernetes.io"
 _PROTECTED: Final = (".k8s.io", ".kubernetes.io")
 
 
-class DefinitionRules(Rules):
+class DefinitionRules(Strategy):
     """A definition. Its controller accepts the names, and deletes the objects at the end."""
 
     finalizer = FINALIZER
@@ -44,7 +44,7 @@ class DefinitionRules(Rules):
         super().prepare_update(item, before)
         _add_stored_version(item)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a definition."""
         spec = item["spec"]
         check_spec(spec, causes)
@@ -53,13 +53,13 @@ class DefinitionRules(Rules):
             text = 'must be spec.names.plural+"."+spec.group'
             causes.invalid("metadata.name", item["metadata"].get("name", ""), text)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new definition."""
         self.check(item, causes)
         if item["spec"]["group"].endswith(_PROTECTED):
             _check_approval(item, causes)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Keep the names by which objects are stored."""
         names, old = (one["spec"]["names"] for one in (item, before))
         for field, value, known in (
@@ -81,7 +81,7 @@ class DefinitionRules(Rules):
                 causes.invalid(f"status.storedVersions[{place}]", name, text)
 
 
-def _check_approval(item: Object, causes: Causes) -> None:
+def _check_approval(item: Object, causes: FieldErrors) -> None:
     """Check that a kind in a group of Kubernetes itself was reviewed there."""
     found = item["metadata"].get("annotations", {}).get(_APPROVAL, "")
     if found.startswith(("unapproved", "https://", "http://")):

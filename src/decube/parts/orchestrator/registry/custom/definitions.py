@@ -10,7 +10,10 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
-from decube.parts.orchestrator.model.kinds import ResourceKind, Subresource, kind_of
+from decube.parts.orchestrator.model.kinds import (
+    ResourceKind,
+    Subresource,
+)
 from decube.parts.orchestrator.registry.custom.types import Column, Conversion, CustomType, Scale
 
 if TYPE_CHECKING:
@@ -19,7 +22,6 @@ if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.store.types import KeyValue, Revision
 
-DEFINITIONS: Final = kind_of("apiextensions.k8s.io/v1", "CustomResourceDefinition")
 _VERBS: Final = (
     "delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"
 )  # fmt: skip

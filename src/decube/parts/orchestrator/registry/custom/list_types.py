@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _TYPE: Final = "x-kubernetes-list-type"
 _KEYS: Final = "x-kubernetes-list-map-keys"
 
 
-def check_list_type(schema: Object, path: str, causes: Causes) -> None:
+def check_list_type(schema: Object, path: str, causes: FieldErrors) -> None:
     """Check the type and the keys of a list."""
     relation, keys = schema.get(_TYPE), schema.get(_KEYS)
     if keys and relation != "map":
@@ -38,7 +38,7 @@ def check_list_type(schema: Object, path: str, causes: Causes) -> None:
         _check_set(items, path, causes)
 
 
-def _check_kind(kind: str | None, path: str, causes: Causes) -> None:
+def _check_kind(kind: str | None, path: str, causes: FieldErrors) -> None:
     text = f"must be array if {_TYPE} is specified"
     if not kind:
         causes.required(f"{path}.type", text)
@@ -46,7 +46,7 @@ def _check_kind(kind: str | None, path: str, causes: Causes) -> None:
         causes.invalid(f"{path}.type", kind, text)
 
 
-def _check_set(items: Object, path: str, causes: Causes) -> None:
+def _check_set(items: Object, path: str, causes: FieldErrors) -> None:
     kind, text = items.get("type"), f"must be atomic as item of a list with {_TYPE}=set"
     if kind == "array" and items.get(_TYPE, "atomic") != "atomic":
         causes.invalid(f"{path}.items.{_TYPE}", items[_TYPE], text)
@@ -54,7 +54,7 @@ def _check_set(items: Object, path: str, causes: Causes) -> None:
         causes.invalid(f"{path}.items.x-kubernetes-map-type", items.get(_TYPE), text)
 
 
-def _check_keys(keys: list[str], items: Object, path: str, causes: Causes) -> None:
+def _check_keys(keys: list[str], items: Object, path: str, causes: FieldErrors) -> None:
     field = f"{path}.{_KEYS}"
     if not keys:
         causes.required(field, f"must not be empty if {_TYPE} is map")

@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _INT32: Final = 1 << 31
 _FLOAT_MAX: Final = 3.4028235677973366e38
 _PLAIN_MAX: Final = 1e21
 
 
-def check_number(value: float, schema: Object, path: str, field: str, causes: Causes) -> None:
+def check_number(value: float, schema: Object, path: str, field: str, causes: FieldErrors) -> None:
     """Check the range and the factor of a number."""
     name, kind = schema.get("format"), schema.get("type")
     is_too_large = (kind == "integer" and name == "int32" and not -_INT32 <= value < _INT32) or (

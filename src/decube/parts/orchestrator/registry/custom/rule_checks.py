@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import invalid
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.admission.expressions import (
     check_expressions,
     expressions_in,
@@ -14,7 +14,8 @@ from decube.parts.orchestrator.registry.custom.rule_definitions import compile_r
 from decube.parts.orchestrator.registry.custom.rules import check_rules
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
 
 _ADMISSION: Final = "admissionregistration.k8s.io"
@@ -29,7 +30,7 @@ class RuleChecks:
 
     async def check(self, kind: ResourceKind, item: Object, before: Object | None) -> None:
         """Check a new or changed object. Raises `Refused`."""
-        causes = Causes()
+        causes = FieldErrors()
         if kind.custom is not None:
             await check_rules(self._process, item, before, kind.custom.schema, causes)
         elif kind.group == _ADMISSION:

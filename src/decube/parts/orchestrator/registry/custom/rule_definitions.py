@@ -13,8 +13,8 @@ from decube.parts.orchestrator.registry.custom.rules import expression_of, uses_
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
 
 RULES: Final = "x-kubernetes-validations"
@@ -25,7 +25,7 @@ _BYTES_MAX: Final = 16 * 1024
 _FIELD_PATH: Final = re.compile(r"(?:\.[A-Za-z_][\w-]*|\['[^']+'\])+")
 
 
-def check_rule_fields(rules: list[Object], path: str, causes: Causes) -> None:
+def check_rule_fields(rules: list[Object], path: str, causes: FieldErrors) -> None:
     """Check what can be checked without compiling."""
     for number, rule in enumerate(rules):
         field, text = f"{path}.{RULES}[{number}]", rule.get("rule", "")
@@ -46,7 +46,7 @@ def check_rule_fields(rules: list[Object], path: str, causes: Causes) -> None:
             causes.invalid(f"{field}.fieldPath", place, "must be a valid path")
 
 
-async def compile_rules(process: RuleProcess, item: Object, causes: Causes) -> None:
+async def compile_rules(process: RuleProcess, item: Object, causes: FieldErrors) -> None:
     """Add the causes why rules of a definition cannot be compiled. Raises `Refused`."""
     found = await offload(LARGE, _rules_in, item)
     for field, rule, fixed in found:

@@ -10,7 +10,7 @@ import weakref
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.custom.rule_messages import FAULTS, RESULTS, receive, send
 
 if TYPE_CHECKING:
@@ -35,17 +35,17 @@ class RuleProcess:
         self._lock = asyncio.Lock()
 
     async def ask(self, request: Request) -> tuple[Fault, ...]:
-        """Return the broken rules. Raises `Refused` if they need too much."""
+        """Return the broken rules. Raises `StatusError` if they need too much."""
         async with self._lock:
             return FAULTS.decode(await asyncio.to_thread(self._ask, request))
 
     async def evaluate(self, evaluation: Evaluation) -> tuple[Result, ...]:
-        """Return the values of expressions. Raises `Refused` if they need too much."""
+        """Return the values of expressions. Raises `StatusError` if they need too much."""
         async with self._lock:
             return RESULTS.decode(await asyncio.to_thread(self._ask, evaluation))
 
     async def check_types(self, check: TypeCheck) -> tuple[Result, ...]:
-        """Return why expressions do not suit the types. Raises `Refused` if they need too much."""
+        """Return why expressions do not suit the types. Raises `StatusError` if they need too much."""
         async with self._lock:
             return RESULTS.decode(await asyncio.to_thread(self._ask, check))
 
@@ -65,7 +65,7 @@ class RuleProcess:
             self._process = None
             if _end(process) != 0:  # an idle process ends with 0: ask another one
                 break
-        raise Refused("Forbidden", "the rules in CEL need too much time or memory")
+        raise StatusError("Forbidden", "the rules in CEL need too much time or memory")
 
     def _running(self) -> subprocess.Popen[bytes]:
         if self._process is None:

@@ -9,15 +9,15 @@ import msgspec
 
 from decube.kit.document_limits import abridged
 from decube.kit.offload import LARGE, offload, weigh
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.field_errors import OMITTED, Causes
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrors
 from decube.parts.orchestrator.registry.custom.rule_messages import Request, Rule, Subject
 from decube.parts.orchestrator.registry.custom.rule_values import cel_value
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
     from decube.parts.orchestrator.registry.custom.schemas import Schema
 
@@ -40,9 +40,9 @@ class _Place(NamedTuple):
 
 
 async def check_rules(
-    process: RuleProcess, item: Object, before: Object | None, schema: Schema, causes: Causes
+    process: RuleProcess, item: Object, before: Object | None, schema: Schema, causes: FieldErrors
 ) -> None:
-    """Add the causes why an object breaks rules. Raises `Refused`."""
+    """Add the causes why an object breaks rules. Raises `StatusError`."""
     if not schema.has_rules:
         return
     weight = LARGE + weigh(msgspec.json.encode(item))
@@ -57,7 +57,7 @@ async def check_rules(
 def _subjects(
     item: Object, before: Object | None, schema: Schema
 ) -> tuple[list[_Place], tuple[Subject, ...]]:
-    """Return the values that have rules, and the same for the process. Raises `Refused`."""
+    """Return the values that have rules, and the same for the process. Raises `StatusError`."""
     old = _NEW if before is None else _visible(before)
     places, evaluations = [], 0
     for place in _places(_visible(item), old, schema, ""):
@@ -65,7 +65,7 @@ def _subjects(
         evaluations += len(place.rules)
         if evaluations > _EVALUATIONS_MAX:
             text = f"the object needs more than {_EVALUATIONS_MAX} evaluations of rules: split it"
-            raise Refused("RequestEntityTooLarge", text)
+            raise StatusError("RequestEntityTooLarge", text)
     return places, tuple(
         Subject(
             tuple(_rule(rule) for rule in place.rules),
@@ -135,7 +135,7 @@ def _key(item: Any, keys: list[str]) -> tuple[str, ...]:  # noqa: ANN401 - any J
     return tuple(str(item.get(name)) for name in keys) if isinstance(item, dict) else ()
 
 
-def _report(place: _Place, rule: Object, message: str, error: str, causes: Causes) -> None:
+def _report(place: _Place, rule: Object, message: str, error: str, causes: FieldErrors) -> None:
     is_large = isinstance(place.value, (dict, list))
     field, value = place.path or "<nil>", OMITTED if is_large else place.value
     title = (rule.get("message") or rule["rule"]).strip()

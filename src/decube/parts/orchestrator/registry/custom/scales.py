@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from decube.parts.orchestrator.registry.custom.json_paths import find
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.types import Scale
 
 

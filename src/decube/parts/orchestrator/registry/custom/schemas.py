@@ -19,7 +19,7 @@ from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, WHOLE
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 IDENTITY: Final = ("apiVersion", "kind", "metadata")
 """The fields of each object, which a schema does not describe."""

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.registry.duplicates import with_repeats
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _MAX: Final = 8
 _PATH: Final = re.compile(r"(\.[A-Za-z_][A-Za-z0-9_-]*)+")
 _TYPES: Final = ("string", "boolean", "integer")
 
 
-def check_selectable(version: Object, path: str, causes: Causes) -> None:
+def check_selectable(version: Object, path: str, causes: FieldErrors) -> None:
     """Check the selectable fields of a version."""
     fields = [one.get("jsonPath", "") for one in version.get("selectableFields") or ()]
     schema = version.get("schema", {}).get("openAPIV3Schema") or {}

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.document_limits import TooLarge, abridged
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.reading import Unknown
 from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.custom.alternatives import check_alternatives
@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.custom.value_formats import REFUSED, pla
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _TYPES: Final = frozenset({"string", "number", "integer", "boolean", "array", "object"})
 _UNSUPPORTED: Final = (
@@ -36,16 +36,16 @@ _WHERE: Final = {
 _DEPTH_MAX: Final = 100
 
 
-def check_schema(schema: Object, path: str, causes: Causes) -> None:
+def check_schema(schema: Object, path: str, causes: FieldErrors) -> None:
     """Check the schema of a version."""
-    found = Causes()
+    found = FieldErrors()
     if schema.get("nullable"):
         found.forbidden(f"{path}.nullable", "nullable cannot be true at the root")
     _check(schema, path, "root", found)
     causes += sorted(found, key=str)
 
 
-def _check(schema: Object, path: str, level: str, causes: Causes, depth: int = 0) -> None:
+def _check(schema: Object, path: str, level: str, causes: FieldErrors, depth: int = 0) -> None:
     if depth > _DEPTH_MAX:
         causes.forbidden(path, f"a schema can have at most {_DEPTH_MAX} levels")
         return
@@ -73,7 +73,7 @@ def _parts(schema: Object, path: str) -> Iterator[tuple[str, Object, str]]:
         yield f"{path}.additionalProperties", schema["additionalProperties"], "field"
 
 
-def _check_support(schema: Object, path: str, causes: Causes) -> None:
+def _check_support(schema: Object, path: str, causes: FieldErrors) -> None:
     """Refuse what Kubernetes or this server does not support."""
     for name in _UNSUPPORTED:
         if schema.get(name):
@@ -89,7 +89,7 @@ def _check_support(schema: Object, path: str, causes: Causes) -> None:
         causes.forbidden(f"{path}.format", f"this server does not support the format {name}")
 
 
-def _check_type(schema: Object, path: str, level: str, causes: Causes) -> None:
+def _check_type(schema: Object, path: str, level: str, causes: FieldErrors) -> None:
     kind, field = schema.get("type", ""), f"{path}.type"
     is_either = schema.get("x-kubernetes-int-or-string")
     keeps = schema.get("x-kubernetes-preserve-unknown-fields")
@@ -115,7 +115,7 @@ def _check_type(schema: Object, path: str, level: str, causes: Causes) -> None:
         causes.required(f"{path}.items", "must be specified")
 
 
-def _check_map(schema: Object, path: str, level: str, causes: Causes) -> None:
+def _check_map(schema: Object, path: str, level: str, causes: FieldErrors) -> None:
     field, extra = f"{path}.additionalProperties", schema.get("additionalProperties")
     if extra is not None and level == "root":
         causes.forbidden(field, "must not be used at the root")
@@ -133,7 +133,7 @@ def _check_map(schema: Object, path: str, level: str, causes: Causes) -> None:
         causes.unsupported(f"{path}.x-kubernetes-map-type", relation, ["atomic", "granular"])
 
 
-def _check_identity(schema: Object, path: str, level: str, causes: Causes) -> None:
+def _check_identity(schema: Object, path: str, level: str, causes: FieldErrors) -> None:
     """Check what a schema says about fields that all objects have."""
     fields = schema.get("properties", {})
     for name in ("kind", "apiVersion"):
@@ -158,7 +158,7 @@ def _check_identity(schema: Object, path: str, level: str, causes: Causes) -> No
                 causes.forbidden(f"{path}.properties[{name}].default", text)
 
 
-def _check_default(schema: Object, path: str, level: str, causes: Causes) -> None:
+def _check_default(schema: Object, path: str, level: str, causes: FieldErrors) -> None:
     """Check that a default is valid by its own schema."""
     value: Any = schema["default"]
     field, unknown = f"{path}.default", Unknown()

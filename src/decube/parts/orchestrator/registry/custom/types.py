@@ -19,9 +19,9 @@ from decube.parts.orchestrator.registry.patches.managed.comparing import ObjectT
 from decube.parts.orchestrator.registry.patches.managed.shapes import WHOLE, Shape, shape_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.model.schema.reading import Unknown
-    from decube.parts.orchestrator.registry.strategies.base import Rules
+    from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 _ALL: Final = b'{"x-kubernetes-preserve-unknown-fields":true}'
 
@@ -96,7 +96,7 @@ class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True):
         return hashlib.sha256(self.schema_text).hexdigest()
 
     @cached_property
-    def rules(self) -> Rules:
+    def rules(self) -> Strategy:
         """The rules of the objects."""
         return CustomRules(self)
 

@@ -14,7 +14,7 @@ from decube.kit.document_limits import (
     too_many_values,
 )
 from decube.kit.json_documents import check_limits, count_values
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 _OPERATIONS_MAX: Final = 10_000
 
@@ -24,11 +24,11 @@ class UnequalValue(ValueError):
 
 
 def apply_operations(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any JSON
-    """Return the patched value. Raises `Refused`."""
+    """Return the patched value. Raises `StatusError`."""
     if not isinstance(operations, list):
         raise bad_request("a JSON patch is a list of operations")
     if len(operations) > _OPERATIONS_MAX:
-        raise Refused(
+        raise StatusError(
             "RequestEntityTooLarge",
             f"The allowed maximum operations in a JSON patch is {_OPERATIONS_MAX}, got "
             f"{len(operations)}",
@@ -40,10 +40,10 @@ def apply_operations(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any 
             _apply(document, operation, copies)
         check_limits(msgspec.json.encode(document[0]))
     except TooLarge as error:
-        raise Refused("RequestEntityTooLarge", f"the result is too large: {error}") from error
+        raise StatusError("RequestEntityTooLarge", f"the result is too large: {error}") from error
     except (LookupError, TypeError, ValueError, AttributeError, RecursionError) as error:
         reason = TooDeep() if isinstance(error, RecursionError) else error
-        raise Refused(
+        raise StatusError(
             "Invalid", f"the server rejected our request due to an error in our request: {reason}"
         ) from error
     return document[0]

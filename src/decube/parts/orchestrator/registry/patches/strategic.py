@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import Refused, bad_request
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.types import fields_of
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ _encode = msgspec.json.Encoder(order="sorted").encode
 
 
 def patch_object(value: Any, patch: dict[str, Any], struct: str) -> dict[str, Any]:  # noqa: ANN401
-    """Return the patched value of a struct. Raises `Refused`."""
+    """Return the patched value of a struct. Raises `StatusError`."""
     directive = patch.get(_DIRECTIVE, "merge")
     if directive not in ("merge", "replace", "delete"):
         raise bad_request(f"Unknown patch type found: {directive}")
@@ -126,13 +126,13 @@ class _Repeats:
         self._bytes = 0
 
     def count(self, identity: Hashable, item: object) -> None:
-        """Count a merge into an item. Raises `Refused`."""
+        """Count a merge into an item. Raises `StatusError`."""
         self._counts[identity] += 1
         if self._counts[identity] > _FREE_REPEATS:
             self._bytes += len(_encode(item))
             if self._bytes > _REPEATED_BYTES_MAX:
                 text = "the patch repeats a merge key too often: name each item once"
-                raise Refused("RequestEntityTooLarge", text)
+                raise StatusError("RequestEntityTooLarge", text)
 
 
 def _ordered(merged: list[Any], present: list[Any], order: Any, key: str) -> list[Any]:  # noqa: ANN401

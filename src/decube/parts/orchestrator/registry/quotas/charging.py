@@ -15,6 +15,12 @@ from weakref import WeakValueDictionary
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+    RESOURCE_QUOTAS,
+    SERVICES,
+)
 from decube.parts.orchestrator.model.resource_lists import (
     Amounts,
     added,
@@ -24,14 +30,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     written,
 )
 from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
-from decube.parts.orchestrator.registry.quotas.usage import (
-    CLAIMS,
-    PODS,
-    QUOTAS,
-    SERVICES,
-    concerned,
-    usage_of,
-)
+from decube.parts.orchestrator.registry.quotas.usage import concerned, usage_of
 from decube.parts.orchestrator.registry.rows import encode
 from decube.parts.orchestrator.registry.swapping import NOTHING, Besides, is_at
 from decube.parts.orchestrator.registry.weights import weight_of
@@ -42,18 +41,19 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
 
 _FREE: Final = nullcontext(NOTHING)
-_QUOTAS: Final = (QUOTAS,)
+_QUOTAS: Final = (RESOURCE_QUOTAS,)
 
 
 class Charging:
     """Charges quotas. Without `known` there are none."""
 
-    def __init__(self, known: Known | None, clock: Clock) -> None:
+    def __init__(self, known: Listers | None, clock: Clock) -> None:
         self._known = known
         self._clock = clock
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -73,10 +73,10 @@ class Charging:
 
     @asynccontextmanager
     async def _charge(
-        self, known: Known, kind: ResourceKind, item: Object, before: Object | None
+        self, known: Listers, kind: ResourceKind, item: Object, before: Object | None
     ) -> AsyncIterator[Besides]:
         namespace = item["metadata"].get("namespace", "")
-        if not await known.all(QUOTAS, namespace):
+        if not await known.all(RESOURCE_QUOTAS, namespace):
             yield NOTHING
             return
         lock = self._locks.setdefault(namespace, asyncio.Lock())
@@ -84,8 +84,8 @@ class Charging:
             # The last readable version of a quota cannot be charged: its revision is outdated.
             quotas = [
                 quota
-                for quota in await known.all(QUOTAS, namespace)
-                if not known.is_unreadable(QUOTAS, *_place(quota))
+                for quota in await known.all(RESOURCE_QUOTAS, namespace)
+                if not known.is_unreadable(RESOURCE_QUOTAS, *_place(quota))
             ]
             weight = await weight_of(kind, item) if kind in (PODS, SERVICES) else 0
             yield await offload(weight, self._charges, kind, item, before, quotas)
@@ -104,16 +104,16 @@ class Charging:
             needed = more if was_counted else usage
             if needed and (used := _used(quota, kind, item, needed)):
                 changed.append({**quota, "status": {**quota["status"], "used": written(used)}})
-        places = [(one, QUOTAS.key(*_place(one))) for one in changed]
+        places = [(one, RESOURCE_QUOTAS.key(*_place(one))) for one in changed]
         return Besides(
             tuple(is_at(key, int(one["metadata"]["resourceVersion"])) for one, key in places),
-            tuple(Put(key, encode(QUOTAS, one)) for one, key in places),
+            tuple(Put(key, encode(RESOURCE_QUOTAS, one)) for one, key in places),
         )
 
 
 def _can_cost(kind: ResourceKind, item: Object, before: Object) -> bool:
     """Return whether an update can need more of a quota."""
-    if kind in (CLAIMS, SERVICES):
+    if kind in (PERSISTENT_VOLUME_CLAIMS, SERVICES):
         return bool(item["spec"] != before["spec"])
     return kind is PODS and _size(item["spec"]) != _size(before["spec"])
 

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.quotas.usage import CLAIMS, PODS
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS
 from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
 from decube.parts.orchestrator.registry.strategies.core.quality import quality_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
 _BEST_EFFORT: Final = "BestEffort"
 
@@ -26,7 +27,7 @@ def is_in_scope(quota: Object, kind: ResourceKind, item: Object) -> bool:
 
 def _matches(condition: Object, kind: ResourceKind, spec: Object) -> bool:
     scope = condition["scopeName"]
-    if kind is CLAIMS and scope == "VolumeAttributesClass":
+    if kind is PERSISTENT_VOLUME_CLAIMS and scope == "VolumeAttributesClass":
         return _selects(condition, spec.get("volumeAttributesClassName", ""))
     if kind is not PODS:
         return False

@@ -9,7 +9,11 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+    SERVICES,
+)
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
     Amounts,
@@ -20,12 +24,9 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.registry.records import is_record
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
-QUOTAS: Final = kind_of("v1", "ResourceQuota")
-PODS: Final = kind_of("v1", "Pod")
-CLAIMS: Final = kind_of("v1", "PersistentVolumeClaim")
-SERVICES: Final = kind_of("v1", "Service")
 ONE: Final = parse_quantity("1")
 _NONE: Final = Quantity(0)
 _OLD_NAMES: Final = frozenset(
@@ -53,7 +54,7 @@ def usage_of(kind: ResourceKind, item: Object, now: datetime) -> Amounts:
         return {} if is_record(item) else found | _usage_of_pod(item, now)
     if kind is SERVICES:
         return found | _usage_of_service(item["spec"])
-    if kind is CLAIMS:
+    if kind is PERSISTENT_VOLUME_CLAIMS:
         size = read_amounts(item["spec"].get("resources", {}).get("requests")).get("storage", _NONE)
         of_all = {"persistentvolumeclaims": ONE, "requests.storage": size}
         name = item["spec"].get("storageClassName")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.base import Data, Rules
+from decube.parts.orchestrator.registry.strategies.base import Data, Strategy
 from decube.parts.orchestrator.registry.strategies.core.values import (
     check_cidr,
     check_form,
@@ -17,8 +17,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PARENT: Final = "spec.parentRef"
 _RANGES: Final = "spec.cidrs"
@@ -38,7 +38,7 @@ class IPAddresses(Data):
 
     check_name: Callable[[str], str] = staticmethod(_name_fault)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check what the address belongs to. The core group has no name."""
         parent = item["spec"].get("parentRef")
         if parent is None:
@@ -52,19 +52,19 @@ class IPAddresses(Data):
             elif name != "namespace":
                 causes.required(f"{_PARENT}.{name}")
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the address still belongs to the same object."""
         parent = item["spec"].get("parentRef")
         if parent != before["spec"].get("parentRef"):
             causes.invalid(_PARENT, parent, IMMUTABLE)
 
 
-class ServiceCIDRs(Rules):
+class ServiceCIDRs(Strategy):
     """Ranges of addresses, at most one for each version of the protocol."""
 
     has_generation = False
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the ranges."""
         ranges = item["spec"].get("cidrs") or []
         if not ranges:
@@ -78,7 +78,7 @@ class ServiceCIDRs(Rules):
                 text = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and "
                 causes.invalid(_RANGES, ranges, f"{text}2001:db8::/64")
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the ranges stay. The second one can be added later."""
         ranges, old = item["spec"].get("cidrs") or [], before["spec"].get("cidrs") or []
         if len(ranges) < len(old):

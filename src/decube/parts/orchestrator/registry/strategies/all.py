@@ -16,7 +16,7 @@ from decube.parts.orchestrator.registry.strategies.admission.policies import (
 )
 from decube.parts.orchestrator.registry.strategies.admission.webhooks import WebhookConfigurations
 from decube.parts.orchestrator.registry.strategies.api_services import ApiServices
-from decube.parts.orchestrator.registry.strategies.base import DESCRIBED, PLAIN, Data, Rules
+from decube.parts.orchestrator.registry.strategies.base import DESCRIBED, PLAIN, Data, Strategy
 from decube.parts.orchestrator.registry.strategies.certificates import CertificateSigningRequests
 from decube.parts.orchestrator.registry.strategies.core.endpoint_slices import EndpointSlices
 from decube.parts.orchestrator.registry.strategies.core.table import CORE_RULES
@@ -38,7 +38,7 @@ _WITHOUT_STATUS: Final = (
     "csistoragecapacities.storage.k8s.io",
     "volumeattributesclasses.storage.k8s.io",
 )
-_RULES: Final[Mapping[str, Rules]] = {
+_RULES: Final[Mapping[str, Strategy]] = {
     **CORE_RULES,
     "customresourcedefinitions.apiextensions.k8s.io": DefinitionRules(),
     **WORKLOADS,
@@ -73,7 +73,7 @@ _RULES: Final[Mapping[str, Rules]] = {
 }
 
 
-def rules_of(kind: ResourceKind) -> Rules:
+def strategy_of(kind: ResourceKind) -> Strategy:
     """Return the rules of a kind."""
     if kind.custom is not None:
         return kind.custom.rules

@@ -10,8 +10,8 @@ from decube.parts.orchestrator.registry.strategies.base import Described
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _NOT_PASSED_ON: Final = (
     "DeCube passes no requests on to the server of an APIService: only built-in kinds, "
@@ -39,7 +39,7 @@ class ApiServices(Described):
         is_same = ("service" in item["spec"]) == ("service" in before["spec"])
         item["status"] = before.get("status", {}) if is_same else _status(item)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check that the name is that of the group and version."""
         name, spec = item["metadata"].get("name", ""), item["spec"]
         wanted = f"{spec.get('version', '')}.{spec.get('group', '')}"

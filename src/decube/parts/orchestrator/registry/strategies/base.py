@@ -12,11 +12,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.access.users import User
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 
-class Rules:
+class Strategy:
     """The rules of a kind. All methods may modify the object, except those named `check`.
 
     `has_generation`: changes of everything but metadata and status are counted.
@@ -60,26 +60,26 @@ class Rules:
         item.clear()
         item.update({**before, "metadata": metadata, "status": status or {}})
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check an object."""
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new object."""
         self.check(item, causes)
 
-    def check_update(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a changed object."""
         self.check(item, causes)
         self.check_change(item, before, causes)
 
-    def check_part(self, item: Object, before: Object, part: str, causes: Causes) -> None:  # noqa: ARG002
+    def check_part(self, item: Object, before: Object, part: str, causes: FieldErrors) -> None:  # noqa: ARG002
         """Check a change by another URL of the object."""
         self.check_update(item, before, causes)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a change of an object that is valid by itself."""
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a change of the status."""
 
     def warnings(self, item: Object) -> tuple[str, ...]:  # noqa: ARG002
@@ -91,7 +91,7 @@ class Rules:
         return 0
 
 
-class Data(Rules):
+class Data(Strategy):
     """A kind without spec and status."""
 
     has_generation = False
@@ -117,11 +117,11 @@ def keep(item: Object, before: Object, name: str) -> None:
         item.pop(name, None)
 
 
-class Described(Rules):
+class Described(Strategy):
     """A kind whose status can be written together with metadata."""
 
     status_has_metadata = True
 
 
-PLAIN: Final = Rules()
+PLAIN: Final = Strategy()
 DESCRIBED: Final = Described()

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.access.users import User
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _REQUESTER: Final = frozenset({"username", "uid", "groups", "extra"})
 _DECISIONS: Final = ("Approved", "Denied")
@@ -49,7 +49,7 @@ class CertificateSigningRequests(Described):
         if conditions is not None:
             item["status"] = {**before.get("status", {}), "conditions": conditions}
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check what this server will sign itself."""
         super().check_create(item, causes)
         if item["spec"].get("signerName") == SIGNER:
@@ -58,7 +58,7 @@ class CertificateSigningRequests(Described):
             except Invalid as error:
                 causes.forbidden("spec.request", error.message)
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a signer does not decide, and does not replace a certificate."""
         for decision in _DECISIONS:
             if _find(item, decision) != _find(before, decision):

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.base import Described, Rules
+from decube.parts.orchestrator.registry.strategies.base import Described, Strategy
 from decube.parts.orchestrator.registry.strategies.core.values import (
     check_form,
     check_port,
@@ -16,8 +16,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 OLD_INGRESS_CLASS: Final = "kubernetes.io/ingress.class"
 _PATH_TYPES: Final = frozenset({"Exact", "ImplementationSpecific", "Prefix"})
@@ -34,7 +34,7 @@ _WILDCARD: Final = (
 class Ingresses(Described):
     """Which Services get the requests for hosts and paths."""
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         if "defaultBackend" in spec:
@@ -52,7 +52,7 @@ class Ingresses(Described):
         if "ingressClassName" in spec:
             check_form(spec["ingressClassName"], formats.subdomain, "spec.ingressClassName", causes)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check also that both ways to name a class agree."""
         self.check(item, causes)
         old = item["metadata"].get("annotations", {}).get(OLD_INGRESS_CLASS)
@@ -61,7 +61,7 @@ class Ingresses(Described):
             causes.invalid(f"annotations.{OLD_INGRESS_CLASS}", old, text)
 
 
-class IngressClasses(Rules):
+class IngressClasses(Strategy):
     """Which controller serves an Ingress."""
 
     def default(self, item: Object) -> None:
@@ -70,7 +70,7 @@ class IngressClasses(Rules):
         if parameters is not None and parameters.get("scope") is None:
             parameters["scope"] = "Cluster"
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the name of the controller."""
         name = item["spec"].get("controller")
         if not name:
@@ -79,7 +79,7 @@ class IngressClasses(Rules):
             text = 'must be a domain-prefixed path (such as "acme.io/foo")'
             causes.invalid("spec.controller", name, text)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a class keeps its controller."""
         name = item["spec"].get("controller")
         if name != before["spec"].get("controller"):
@@ -92,7 +92,7 @@ def _host_fault(host: str) -> str:
     return "" if host.startswith("*.") and not formats.subdomain(host[2:]) else _WILDCARD
 
 
-def _check_rule(rule: Object, at: str, causes: Causes) -> None:
+def _check_rule(rule: Object, at: str, causes: FieldErrors) -> None:
     if host := rule.get("host"):
         if not ip_fault(host):
             causes.invalid(f"{at}.host", host, "must be a DNS name, not an IP address")
@@ -106,7 +106,7 @@ def _check_rule(rule: Object, at: str, causes: Causes) -> None:
         _check_path(path, f"{at}.http.paths[{number}]", causes)
 
 
-def _check_path(path: Object, at: str, causes: Causes) -> None:
+def _check_path(path: Object, at: str, causes: FieldErrors) -> None:
     kind, text = path.get("pathType"), path.get("path", "")
     if kind is None:
         causes.required(f"{at}.pathType", "pathType must be specified")
@@ -124,7 +124,7 @@ def _check_path(path: Object, at: str, causes: Causes) -> None:
     _check_backend(path["backend"], f"{at}.backend", causes)
 
 
-def _check_backend(backend: Object, at: str, causes: Causes) -> None:
+def _check_backend(backend: Object, at: str, causes: FieldErrors) -> None:
     service = backend.get("service")
     if service is None:
         if "resource" not in backend:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.field_errors import Causes
-from decube.parts.orchestrator.registry.strategies.base import Rules
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
 from decube.parts.orchestrator.registry.strategies.core.values import (
     PROTOCOLS,
@@ -16,12 +16,12 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _DIRECTIONS: Final = {"Ingress": ("ingress", "from"), "Egress": ("egress", "to")}
 
 
-class NetworkPolicies(Rules):
+class NetworkPolicies(Strategy):
     """Which connections pods may have."""
 
     def default(self, item: Object) -> None:
@@ -34,7 +34,7 @@ class NetworkPolicies(Rules):
         if not spec.get("policyTypes"):
             spec["policyTypes"] = ["Ingress", *(["Egress"] if spec.get("egress") else [])]
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_selector(spec.get("podSelector"), "spec.podSelector", causes)
@@ -54,7 +54,7 @@ class NetworkPolicies(Rules):
                 causes.unsupported(f"spec.policyTypes[{number}]", one, frozenset(_DIRECTIONS))
 
 
-def _check_port(port: Object, at: str, causes: Causes) -> None:
+def _check_port(port: Object, at: str, causes: FieldErrors) -> None:
     if port.get("protocol", "TCP") not in PROTOCOLS:
         causes.unsupported(f"{at}.protocol", port["protocol"], ("TCP", "UDP", "SCTP"))
     first, last = port.get("port"), port.get("endPort")
@@ -74,7 +74,7 @@ def _check_port(port: Object, at: str, causes: Causes) -> None:
         check_port_name(first, f"{at}.port", causes)
 
 
-def _check_peer(peer: Object, at: str, causes: Causes) -> None:
+def _check_peer(peer: Object, at: str, causes: FieldErrors) -> None:
     for name in ("podSelector", "namespaceSelector"):
         check_selector(peer.get(name), f"{at}.{name}", causes)
     block = peer.get("ipBlock")
@@ -86,16 +86,16 @@ def _check_peer(peer: Object, at: str, causes: Causes) -> None:
         causes.forbidden(at, "may not specify both ipBlock and another peer")
 
 
-def _check_block(block: Object, at: str, causes: Causes) -> None:
+def _check_block(block: Object, at: str, causes: FieldErrors) -> None:
     """Check a range of addresses, and that the exceptions are smaller parts of it."""
     if not block.get("cidr"):
         causes.required(f"{at}.cidr")
         return
-    faults = Causes()
+    faults = FieldErrors()
     check_cidr(block["cidr"], f"{at}.cidr", faults)
     causes += faults
     for number, text in enumerate(block.get("except", ())):
-        field, own_faults = f"{at}.except[{number}]", Causes()
+        field, own_faults = f"{at}.except[{number}]", FieldErrors()
         check_cidr(text, field, own_faults)
         causes += own_faults
         if faults or own_faults:

@@ -15,8 +15,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import check_form
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _SUBJECTS: Final = frozenset({"User", "Group"})
 _OF_RESOURCES: Final = ("apiGroups", "resources", "resourceNames")
@@ -27,7 +27,7 @@ class Roles(Data):
 
     check_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the rules, and the selectors of a role that collects others."""
         for number, rule in enumerate(item.get("rules") or ()):
             _check_rule(rule, f"rules[{number}]", causes, is_namespaced=item["kind"] == "Role")
@@ -58,7 +58,7 @@ class RoleBindings(Data):
                 for one in item["subjects"]
             ]
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the role and the subjects."""
         role, is_namespaced = item["roleRef"], item["kind"] == "RoleBinding"
         if role["apiGroup"] != GROUP:
@@ -72,13 +72,13 @@ class RoleBindings(Data):
         for number, subject in enumerate(item.get("subjects") or ()):
             _check_subject(subject, f"subjects[{number}]", causes, is_namespaced=is_namespaced)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a binding keeps its role."""
         if item["roleRef"] != before["roleRef"]:
             causes.invalid("roleRef", item["roleRef"], IMMUTABLE)
 
 
-def _check_rule(rule: Object, at: str, causes: Causes, *, is_namespaced: bool) -> None:
+def _check_rule(rule: Object, at: str, causes: FieldErrors, *, is_namespaced: bool) -> None:
     if not rule.get("verbs"):
         causes.required(f"{at}.verbs", "verbs must contain at least one value")
     if urls := rule.get("nonResourceURLs"):
@@ -100,7 +100,7 @@ def _check_rule(rule: Object, at: str, causes: Causes, *, is_namespaced: bool) -
         causes.forbidden(at, f"allows more than {ACTIONS_MAX} combinations: write several rules")
 
 
-def _check_subject(subject: Object, at: str, causes: Causes, *, is_namespaced: bool) -> None:
+def _check_subject(subject: Object, at: str, causes: FieldErrors, *, is_namespaced: bool) -> None:
     name, kind, group = subject["name"], subject["kind"], subject.get("apiGroup", "")
     if not name:
         causes.required(f"{at}.name")

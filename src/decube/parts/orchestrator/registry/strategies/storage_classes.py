@@ -9,8 +9,8 @@ from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _CHOICES: Final = {
     "reclaimPolicy": ("Delete", "Retain"),
@@ -29,7 +29,7 @@ class StorageClasses(Data):
         for name, choices in _CHOICES.items():
             item.setdefault(name, choices[0])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the provisioner and the choices."""
         if not item["provisioner"]:
             causes.required("provisioner")
@@ -39,7 +39,7 @@ class StorageClasses(Data):
             if item[name] not in choices:
                 causes.unsupported(name, item[name], choices)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the existing volumes of a class still are what it describes."""
         before = {**before}
         self.default(before)
@@ -62,7 +62,7 @@ class CsiDrivers(Data):
         for name in ("podInfoOnMount", "requiresRepublish", "seLinuxMount", "storageCapacity"):
             spec.setdefault(name, False)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the choices."""
         spec = item["spec"]
         if spec["fsGroupPolicy"] not in _GROUP_POLICIES:

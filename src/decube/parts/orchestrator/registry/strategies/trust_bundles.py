@@ -13,8 +13,8 @@ from decube.parts.orchestrator.registry.strategies.base import Data
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _OMITTED: Final = "<value omitted>"
 
@@ -24,7 +24,7 @@ class ClusterTrustBundles(Data):
 
     check_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the name."""
         name, signer = item["metadata"].get("name", ""), item["spec"].get("signerName", "")
         start = f"{signer.replace('/', ':')}:" if signer else ""
@@ -37,13 +37,13 @@ class ClusterTrustBundles(Data):
         if name and fault:
             causes.invalid("metadata.name", name, fault)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check the certificates too."""
         super().check_create(item, causes)
         if fault := _fault(item["spec"].get("trustBundle", "")):
             causes.invalid("spec.trustBundle", _OMITTED, fault)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check new certificates. Stored ones stay valid."""
         signer = item["spec"].get("signerName", "")
         if signer != before["spec"].get("signerName", ""):

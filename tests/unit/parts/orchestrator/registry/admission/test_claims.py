@@ -11,27 +11,28 @@ from tests.support.stores import embedded
 from decube.access.users import User
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.kinds import Object, kind_of
-from decube.parts.orchestrator.registry.admission.storage import CLAIMS
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.model.metadata import Object
 
 CLASSES = kind_of("storage.k8s.io/v1", "StorageClass")
 AGENT = User(name="system:node:one", groups=("system:nodes",), method="certificate")
 
 
 @pytest.fixture
-async def resources() -> AsyncIterator[Resources]:
+async def resources() -> AsyncIterator[Registry]:
     async with embedded() as store, asyncio.TaskGroup() as tasks:
-        feeds, clock = Feeds(store), SystemClock()
+        feeds, clock = WatchCaches(store), SystemClock()
         running = tasks.create_task(feeds.run())
-        made = Resources(store, clock, RandomIds(), known=Known(store, feeds, clock))
+        made = Registry(store, clock, RandomIds(), known=Listers(store, feeds, clock))
         namespace = {"metadata": {"name": "default"}}
         await made.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         for name, grows in (("fixed", False), ("growing", True)):
@@ -41,18 +42,18 @@ async def resources() -> AsyncIterator[Resources]:
         running.cancel()
 
 
-async def add_claim(resources: Resources, kind: str) -> None:
+async def add_claim(resources: Registry, kind: str) -> None:
     spec = {
         "accessModes": ["ReadWriteOnce"],
         "storageClassName": kind,
         "resources": {"requests": {"storage": "1Gi"}},
     }
     item = {"metadata": {"name": kind, "namespace": "default"}, "spec": spec}
-    await resources.create(CLAIMS, item, WriteOptions())
+    await resources.create(PERSISTENT_VOLUME_CLAIMS, item, WriteOptions())
 
 
 async def change(
-    resources: Resources,
+    resources: Registry,
     name: str,
     status: dict[str, Any] | None = None,
     user: User | None = None,
@@ -67,29 +68,29 @@ async def change(
 
     part = "" if status is None else "status"
     written = WriteOptions(subresource=part, user=user)
-    await resources.update(CLAIMS, ("default", name), changed, written)
+    await resources.update(PERSISTENT_VOLUME_CLAIMS, ("default", name), changed, written)
 
 
-async def test_a_bound_claim_grows_if_its_class_allows_that(resources: Resources) -> None:
+async def test_a_bound_claim_grows_if_its_class_allows_that(resources: Registry) -> None:
     for name in ("fixed", "growing"):
         await add_claim(resources, name)
-    with pytest.raises(Refused, match=r"immutable after creation"):
+    with pytest.raises(StatusError, match=r"immutable after creation"):
         await change(resources, "growing")
     for name in ("fixed", "growing"):
         await change(resources, name, {"phase": "Bound"})
     await change(resources, "growing")
-    with pytest.raises(Refused, match="the storageclass that provisions the pvc must support"):
+    with pytest.raises(StatusError, match="the storageclass that provisions the pvc must support"):
         await change(resources, "fixed")
 
 
-async def test_an_agent_reports_only_the_size_of_a_volume(resources: Resources) -> None:
+async def test_an_agent_reports_only_the_size_of_a_volume(resources: Registry) -> None:
     await add_claim(resources, "growing")
     await change(resources, "growing", {"capacity": {"storage": "1Gi"}}, user=AGENT)
-    with pytest.raises(Refused, match="not allowed to update fields other"):
+    with pytest.raises(StatusError, match="not allowed to update fields other"):
         await change(resources, "growing", {"phase": "Bound"}, user=AGENT)
 
 
-async def test_a_class_deletes_volumes_with_their_claims(resources: Resources) -> None:
+async def test_a_class_deletes_volumes_with_their_claims(resources: Registry) -> None:
     """Drivers made volumes that stayed, because the usual policy was missing."""
     found = await resources.get(CLASSES, "", "fixed")
     assert (found["reclaimPolicy"], found["volumeBindingMode"]) == ("Delete", "Immediate")

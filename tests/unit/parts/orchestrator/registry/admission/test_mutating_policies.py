@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.reviewed_resources import MAPS, VERSION, opened
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 RULE = {
     "apiGroups": [""],
@@ -33,7 +33,7 @@ def patched(expression: str) -> dict[str, Any]:
 
 
 async def configure(
-    resources: Resources, *mutations: dict[str, Any], name: str = "marks", **spec: object
+    resources: Registry, *mutations: dict[str, Any], name: str = "marks", **spec: object
 ) -> None:
     """Create a policy for ConfigMaps and pods, and its binding."""
     binding = {"policyName": name}
@@ -53,7 +53,7 @@ async def configure(
         await resources.create(kind_of(VERSION, kind), item, WriteOptions())
 
 
-async def create(resources: Resources, name: str, **data: str) -> Any:  # noqa: ANN401 - JSON
+async def create(resources: Registry, name: str, **data: str) -> Any:  # noqa: ANN401 - JSON
     item = {"metadata": {"name": name, "namespace": "default"}, "data": data}
     return await resources.create(MAPS, item, WriteOptions())
 
@@ -126,7 +126,7 @@ async def test_a_policy_that_fails_refuses_requests_unless_it_may_fail(
         await configure(resources, mutation, failurePolicy="Ignore")
         await create(resources, "ignored", a="1")
         await configure(resources, mutation, name="strict")
-        with pytest.raises(Refused, match=reason) as refused:
+        with pytest.raises(StatusError, match=reason) as refused:
             await create(resources, "map", a="1")
     assert refused.value.message.startswith("policy 'strict' with binding 'strict' denied request")
     assert refused.value.code == 403
@@ -144,5 +144,5 @@ async def test_expressions_of_another_type_are_refused(
     mutation: dict[str, Any], reason: str
 ) -> None:
     async with opened() as resources:
-        with pytest.raises(Refused, match=reason):
+        with pytest.raises(StatusError, match=reason):
             await configure(resources, mutation)

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.reviewed_resources import MAPS, VERSION, opened
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.service import Resources
+    from decube.parts.orchestrator.registry.service import Registry
 
 RULE = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps"]}
 
 
-async def configure(resources: Resources, spec: dict[str, Any], **binding: object) -> None:
+async def configure(resources: Registry, spec: dict[str, Any], **binding: object) -> None:
     """Create a policy for ConfigMaps, and its binding."""
     policy = {"matchConstraints": {"resourceRules": [RULE]}, **spec}
     for kind, content in (
@@ -31,7 +31,7 @@ async def configure(resources: Resources, spec: dict[str, Any], **binding: objec
         await resources.create(kind_of(VERSION, kind), item, WriteOptions())
 
 
-async def create(resources: Resources, name: str, **data: str) -> list[str]:
+async def create(resources: Registry, name: str, **data: str) -> list[str]:
     """Create a ConfigMap and return the warnings."""
     options = WriteOptions()
     item = {"metadata": {"name": name, "namespace": "default"}, "data": data}
@@ -60,7 +60,7 @@ async def test_a_policy_compares_objects_with_its_parameters() -> None:
         await create(resources, "limits", most="1")
         await configure(resources, spec, paramRef=reference)
         await create(resources, "small", a="1")
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(StatusError) as refused:
             await create(resources, "large", a="1", b="2")
     assert refused.value.reason == "Forbidden"
     assert refused.value.message == (
@@ -83,5 +83,5 @@ async def test_a_binding_can_warn_instead() -> None:
 async def test_expressions_that_the_library_does_not_know_are_refused() -> None:
     spec = {"validations": [{"expression": "authorizer.path('/').check('get').allowed()"}]}
     async with opened() as resources:
-        with pytest.raises(Refused, match="undeclared reference to 'authorizer'"):
+        with pytest.raises(StatusError, match="undeclared reference to 'authorizer'"):
             await configure(resources, spec)

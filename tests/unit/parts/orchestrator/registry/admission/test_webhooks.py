@@ -14,19 +14,19 @@ from tools.ports import free_port
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.admission.webhooks.answers import WebhookFailed
 from decube.parts.orchestrator.registry.admission.webhooks.destinations import permitted
-from decube.parts.orchestrator.registry.feeds_of_kinds import Feeds
-from decube.parts.orchestrator.registry.known import Known
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 MAPS = kind_of("v1", "ConfigMap")
 VERSION = "admissionregistration.k8s.io/v1"
@@ -39,12 +39,12 @@ def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer
 
 
 @asynccontextmanager
-async def resources_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Resources]:
+async def resources_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Registry]:
     """Open a store with a namespace and a configuration."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
-        feeds, clock = Feeds(store), SystemClock()
+        feeds, clock = WatchCaches(store), SystemClock()
         running = tasks.create_task(feeds.run())
-        resources = Resources(store, clock, RandomIds(), known=Known(store, feeds, clock))
+        resources = Registry(store, clock, RandomIds(), known=Listers(store, feeds, clock))
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         configuration = {"metadata": {"name": "tested"}, "webhooks": list(hooks)}
@@ -54,7 +54,7 @@ async def resources_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Res
         running.cancel()
 
 
-async def create(resources: Resources, name: str = "a", **labels: str) -> Object:
+async def create(resources: Registry, name: str = "a", **labels: str) -> Object:
     item = {
         "metadata": {"name": name, "namespace": "default", "labels": labels},
         "data": {"a": "1"},
@@ -62,8 +62,8 @@ async def create(resources: Resources, name: str = "a", **labels: str) -> Object
     return await resources.create(MAPS, item, WriteOptions())
 
 
-async def refusal(resources: Resources, name: str = "a", **labels: str) -> str:
-    with pytest.raises(Refused) as refused:
+async def refusal(resources: Registry, name: str = "a", **labels: str) -> str:
+    with pytest.raises(StatusError) as refused:
         await create(resources, name, **labels)
     return refused.value.message
 
@@ -131,7 +131,7 @@ async def test_deletions_are_checked(webhooks: WebhookServer) -> None:
     hook["rules"][0]["operations"] = ["DELETE"]
     async with resources_with("Validating", hook) as resources:
         await create(resources)
-        with pytest.raises(Refused, match="denied the request"):
+        with pytest.raises(StatusError, match="denied the request"):
             await resources.delete(MAPS, "default", "a", DeleteOptions())
 
 

@@ -8,8 +8,8 @@ import pytest
 
 from decube.kit.document_limits import TooLarge
 from decube.kit.offload import LARGE
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.reading import Unknown
 from decube.parts.orchestrator.registry.custom.checking import Checker
 from decube.parts.orchestrator.registry.custom.costs import cost_of
@@ -30,12 +30,12 @@ def test_defaults_cannot_expand_without_a_limit() -> None:
 
 
 def test_a_slow_pattern_is_not_tried_on_a_long_text() -> None:
-    with pytest.raises(Refused, match="steps"):
-        Checker(Causes()).check("a" * 1_000_000, {"type": "string", "pattern": "a.{900}c"})
+    with pytest.raises(StatusError, match="steps"):
+        Checker(FieldErrors()).check("a" * 1_000_000, {"type": "string", "pattern": "a.{900}c"})
 
 
 def test_errors_are_limited() -> None:
-    causes = Causes()
+    causes = FieldErrors()
     Checker(causes).check(["a"] * 5000, list_of({"enum": [f"b{n}" for n in range(1000)]}))
     assert len(str(causes)) < 300_000
     assert causes.reported()[-1].message == "Too many: further errors are omitted"

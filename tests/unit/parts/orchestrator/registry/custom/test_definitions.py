@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.custom.definition_rules import DefinitionRules
 from decube.parts.orchestrator.registry.custom.selectable_fields import check_selectable
 
@@ -36,7 +36,7 @@ def faults(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401 - any JSON
         "spec": spec,
         "status": {},
     }
-    causes = Causes()
+    causes = FieldErrors()
     RULES.default(item)
     RULES.prepare_create(item)
     RULES.check_create(item, causes)
@@ -106,7 +106,7 @@ def test_a_kind_has_its_own_group() -> None:
 )
 def test_fields_to_select_by_are_simple(paths: list[str], wanted: str) -> None:
     schema = {"openAPIV3Schema": {"type": "object", "properties": {"a": TEXT}}}
-    causes = Causes()
+    causes = FieldErrors()
     fields = [{"jsonPath": path} for path in paths]
     check_selectable({"selectableFields": fields, "schema": schema}, "", causes)
     assert [str(cause)[: len(wanted)] for cause in causes] == ([wanted] if wanted else [])

@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from decube.parts.orchestrator.model.errors import Refused
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.custom.rule_definitions import compile_rules
 from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
 from decube.parts.orchestrator.registry.custom.rules import check_rules
@@ -41,7 +41,7 @@ async def faults(
     """Return why a rule refuses a spec."""
     rules = [{"rule": rule, **options}]
     schema = {"type": "object", "properties": FIELDS, "x-kubernetes-validations": rules}
-    causes, before = Causes(), None if old is None else {"metadata": {}, "spec": old}
+    causes, before = FieldErrors(), None if old is None else {"metadata": {}, "spec": old}
     root = Schema({"type": "object", "properties": {"spec": schema}})
     await check_rules(process, {"metadata": {}, "spec": spec}, before, root, causes)
     return [str(cause) for cause in causes]
@@ -90,7 +90,7 @@ async def test_moments_are_compared_as_such(process: RuleProcess) -> None:
 async def test_an_expensive_rule_is_refused(process: RuleProcess) -> None:
     """CEL only limits iterations, which take minutes with long texts."""
     rule = "self.items.all(x, !self.name.matches('(a|b)*c'))"
-    with pytest.raises(Refused, match="too much time or memory"):
+    with pytest.raises(StatusError, match="too much time or memory"):
         await faults(process, rule, {"name": "a" * 1_000_000, "items": ["a"] * 5000})
     assert await faults(process, "self.name == 'a'", {"name": "a"}) == []
 
@@ -99,7 +99,7 @@ async def test_wrong_rules_are_refused_with_the_definition(process: RuleProcess)
     rules = [{"rule": "self.a +"}, {"rule": "nothing(self)"}, {"rule": "self.a == 1"}]
     schema = {"type": "object", "x-kubernetes-validations": rules}
     item = {"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}}
-    causes = Causes()
+    causes = FieldErrors()
     await compile_rules(process, msgspec.json.decode(msgspec.json.encode(item)), causes)
     root = "spec.versions[0].schema.openAPIV3Schema.x-kubernetes-validations"
     assert [cause.field for cause in causes] == [f"{root}[0].rule", f"{root}[1].rule"]

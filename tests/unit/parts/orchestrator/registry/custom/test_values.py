@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.schema.reading import Unknown
 from decube.parts.orchestrator.registry.custom.types import CustomType, Scale
@@ -60,7 +60,7 @@ def read(spec: Any) -> tuple[dict[str, Any], list[str]]:  # noqa: ANN401 - any J
 
 
 def faults(spec: Any, before: Any = None) -> list[str]:  # noqa: ANN401 - any JSON
-    causes = Causes()
+    causes = FieldErrors()
     item, _ = read(spec)
     if before is None:
         WIDGETS.rules.check_create(item, causes)
@@ -178,7 +178,7 @@ def test_what_was_wrong_before_can_stay() -> None:
 
 def test_a_pattern_cannot_keep_the_server_busy() -> None:
     text = msgspec.json.encode({"type": "object", "properties": {"a": {"pattern": "(a|a)*$"}}})
-    kind, causes = CustomType("a.b.c", msgspec.Raw(text)), Causes()
+    kind, causes = CustomType("a.b.c", msgspec.Raw(text)), FieldErrors()
     kind.rules.check_create({"metadata": {}, "a": "a" * 100_000 + "!"}, causes)
     assert not causes
 

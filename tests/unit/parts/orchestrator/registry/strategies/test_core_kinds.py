@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.strategies.core.table import CORE_RULES
@@ -24,7 +24,7 @@ def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
     sent = {**names, "metadata": {"name": "a", "namespace": "default"}, **fields}
     item = read(sent, type_of("v1", kind), Unknown())
     item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
-    rules, causes = CORE_RULES[NAMES.get(kind, f"{kind.lower()}s")], Causes()
+    rules, causes = CORE_RULES[NAMES.get(kind, f"{kind.lower()}s")], FieldErrors()
     rules.default(item)
     rules.prepare_create(item)
     rules.check_create(item, causes)
@@ -33,7 +33,7 @@ def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
 
 def changed(kind: str, before: dict[str, Any], **spec: object) -> tuple[dict[str, Any], list[str]]:
     """Return an object after a change of its spec, and the fields that are wrong."""
-    item, causes = deepcopy(before), Causes()
+    item, causes = deepcopy(before), FieldErrors()
     item["spec"] |= spec
     rules = CORE_RULES[f"{kind.lower()}s"]
     rules.default(item)

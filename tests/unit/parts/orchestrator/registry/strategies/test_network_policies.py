@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
-POLICIES = rules_of(kind_of("networking.k8s.io/v1", "NetworkPolicy"))
+POLICIES = strategy_of(kind_of("networking.k8s.io/v1", "NetworkPolicy"))
 
 
 def block(cidr: str, *excepted: str) -> dict[str, Any]:
@@ -85,7 +85,7 @@ def test_directions_and_protocols_have_defaults() -> None:
 )
 def test_rules_are_checked(rule: dict[str, Any], faults: dict[str, str]) -> None:
     """Anything was accepted."""
-    causes = Causes()
+    causes = FieldErrors()
     POLICIES.check({"spec": {"podSelector": {}, "ingress": [rule]}}, causes)
     expected = {f"spec.ingress[0].{field}": text for field, text in faults.items()}
     assert {cause.field: cause.message for cause in causes} == expected

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
 from decube.parts.orchestrator.registry.strategies.core.images import pull_policy
 from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
@@ -30,7 +30,7 @@ def pod(**spec: object) -> dict[str, Any]:
 
 
 def causes_of_change(before: dict[str, Any], **spec: object) -> list[str]:
-    item, causes = deepcopy(before), Causes()
+    item, causes = deepcopy(before), FieldErrors()
     item["spec"] |= spec
     PODS.prepare_update(item, before)
     PODS.check_update(item, before, causes)
@@ -38,7 +38,7 @@ def causes_of_change(before: dict[str, Any], **spec: object) -> list[str]:
 
 
 def test_a_small_pod_is_valid_with_its_defaults() -> None:
-    item, causes = pod(), Causes()
+    item, causes = pod(), FieldErrors()
     PODS.check_create(item, causes)
     assert causes == []
     assert item["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
@@ -106,7 +106,7 @@ def test_a_pod_stops_slowly_only_on_a_node() -> None:
 def test_a_template_is_checked_with_its_place() -> None:
     template: dict[str, Any] = {"spec": {"containers": [{"name": "A", "image": "nginx"}]}}
     template = read(template, "core/v1.PodTemplateSpec", Unknown())
-    causes = Causes()
+    causes = FieldErrors()
     default_pod_spec(template["spec"])
     check_template(template, "spec.template", causes)
     assert [cause.field for cause in causes] == ["spec.template.spec.containers[0].name"]

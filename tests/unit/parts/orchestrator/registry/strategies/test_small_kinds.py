@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from decube.access.users import User
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
-ADDRESSES = rules_of(kind_of("networking.k8s.io/v1", "IPAddress"))
-RANGES = rules_of(kind_of("networking.k8s.io/v1", "ServiceCIDR"))
-REQUESTS = rules_of(kind_of("certificates.k8s.io/v1", "CertificateSigningRequest"))
+ADDRESSES = strategy_of(kind_of("networking.k8s.io/v1", "IPAddress"))
+RANGES = strategy_of(kind_of("networking.k8s.io/v1", "ServiceCIDR"))
+REQUESTS = strategy_of(kind_of("certificates.k8s.io/v1", "CertificateSigningRequest"))
 
 
 @pytest.mark.parametrize(
@@ -32,7 +32,7 @@ def test_an_address_is_its_name(name: str, fault: str) -> None:
 
 
 def test_an_address_belongs_to_one_object() -> None:
-    causes = Causes()
+    causes = FieldErrors()
     ADDRESSES.check_create({"spec": {}}, causes)
     item = {"spec": {"parentRef": {"resource": "services", "name": "a"}}}
     other = {"spec": {"parentRef": {"resource": "services", "name": "b"}}}
@@ -51,7 +51,7 @@ def test_an_address_belongs_to_one_object() -> None:
     ],
 )
 def test_a_range_is_valid(ranges: list[str], fields: list[str]) -> None:
-    causes = Causes()
+    causes = FieldErrors()
     RANGES.check_create({"spec": {"cidrs": ranges}}, causes)
     assert [cause.field for cause in causes] == fields
 
@@ -79,7 +79,7 @@ def test_a_request_for_a_certificate_names_its_creator() -> None:
 
 def test_only_the_url_for_approvals_approves() -> None:
     """A client that could only write the status could approve its own request."""
-    causes = Causes()
+    causes = FieldErrors()
     REQUESTS.check_status(request("Approved"), request(), causes)
     REQUESTS.check_status(request("Failed", certificate="YQ=="), request(), causes)
     assert [cause.field for cause in causes] == ["status.conditions"]
@@ -91,7 +91,7 @@ def test_only_the_url_for_approvals_approves() -> None:
 @pytest.mark.parametrize("kind", ["FlowSchema", "PriorityLevelConfiguration"])
 def test_metadata_can_change_with_the_status(kind: str) -> None:
     """Annotations in a change of the status were ignored for these kinds."""
-    rules = rules_of(kind_of("flowcontrol.apiserver.k8s.io/v1", kind))
+    rules = strategy_of(kind_of("flowcontrol.apiserver.k8s.io/v1", kind))
     item = {"metadata": {"name": "a", "annotations": {"b": "c"}}, "spec": {}, "status": {}}
     rules.prepare_status(item, {"metadata": {"name": "a"}, "spec": {}})
     assert item["metadata"] == {"name": "a", "annotations": {"b": "c"}}
@@ -99,7 +99,7 @@ def test_metadata_can_change_with_the_status(kind: str) -> None:
 
 def test_the_name_of_a_role_can_have_colons() -> None:
     """Charts could not create their roles for system components."""
-    rules = rules_of(kind_of("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))
+    rules = strategy_of(kind_of("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))
     assert rules.check_name("metrics-server:system:auth-delegator") == ""
     item = {"roleRef": {"name": "view"}, "subjects": [{"kind": "User", "name": "mia"}]}
     rules.default(item)
@@ -107,6 +107,6 @@ def test_the_name_of_a_role_can_have_colons() -> None:
         "roleRef": {"name": "view", "apiGroup": "rbac.authorization.k8s.io"},
         "subjects": [{"kind": "User", "name": "mia", "apiGroup": "rbac.authorization.k8s.io"}],
     }
-    causes = Causes()
+    causes = FieldErrors()
     rules.check_change({**item, "roleRef": {"name": "admin"}}, item, causes)
     assert [cause.field for cause in causes] == ["roleRef"]

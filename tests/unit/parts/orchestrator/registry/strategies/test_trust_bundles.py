@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from decube.kit.certificate_authority import LeafRequest, Validity, issue, make_authority
-from decube.parts.orchestrator.model.field_errors import Causes
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.strategies.all import rules_of
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
-RULES = rules_of(kind_of("certificates.k8s.io/v1", "ClusterTrustBundle"))
+RULES = strategy_of(kind_of("certificates.k8s.io/v1", "ClusterTrustBundle"))
 VALIDITY = Validity(datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=1))
 AUTHORITY = make_authority("a", VALIDITY)
 LEAF = issue(AUTHORITY.signer(), LeafRequest("b", (), server=False, client=True), VALIDITY)
@@ -35,7 +35,7 @@ def bundle(name: str, signer: str = "", text: str = ROOT) -> dict[str, Any]:
 )
 def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, fault: str) -> None:
     """Bundles of signers were refused, because their names have colons."""
-    causes = Causes()
+    causes = FieldErrors()
     assert RULES.check_name(name) == ""
     RULES.check_create(bundle(name, signer), causes)
     assert [fault in str(cause) for cause in causes] == [True] * bool(fault)
@@ -51,14 +51,14 @@ def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, fault: 
     ],
 )
 def test_a_bundle_has_authorities(text: str, fault: str) -> None:
-    causes = Causes()
+    causes = FieldErrors()
     RULES.check_create(bundle("a", text=text), causes)
     RULES.check_update(bundle("a", text=text), bundle("a"), causes)
     assert [fault in str(cause) for cause in causes] == [True, True]
 
 
 def test_a_bundle_keeps_its_signer() -> None:
-    causes = Causes()
+    causes = FieldErrors()
     RULES.check_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a/b", ""), causes)
     assert not causes
     RULES.check_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a:b"), causes)

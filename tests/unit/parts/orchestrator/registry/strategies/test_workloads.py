@@ -9,10 +9,10 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.service import Resources
+from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -36,14 +36,14 @@ GROUPS = {
 
 
 @pytest.fixture
-async def resources() -> AsyncIterator[Resources]:
+async def resources() -> AsyncIterator[Registry]:
     async with embedded() as store:
-        made = Resources(store, ManualClock(), SequentialIds())
+        made = Registry(store, ManualClock(), SequentialIds())
         await made.create(kind_of("v1", "Namespace"), {"metadata": {"name": "a"}}, WriteOptions())
         yield made
 
 
-async def create(resources: Resources, kind: str, spec: Object) -> Object:
+async def create(resources: Registry, kind: str, spec: Object) -> Object:
     item = {"metadata": {"name": "a", "namespace": "a"}, "spec": spec}
     return await resources.create(kind_of(GROUPS.get(kind, "apps/v1"), kind), item, WriteOptions())
 
@@ -116,9 +116,9 @@ async def create(resources: Resources, kind: str, spec: Object) -> Object:
     ],
 )
 async def test_an_invalid_spec_has_all_causes(
-    resources: Resources, kind: str, spec: Object, causes: list[str]
+    resources: Registry, kind: str, spec: Object, causes: list[str]
 ) -> None:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(StatusError) as refused:
         await create(resources, kind, spec)
     found = [f"{one['field']}: {one['message']}" for one in refused.value.details["causes"]]
     assert len(found) == len(causes)
@@ -126,7 +126,7 @@ async def test_an_invalid_spec_has_all_causes(
         assert text.startswith(start)
 
 
-async def test_a_job_selects_its_own_pods(resources: Resources) -> None:
+async def test_a_job_selects_its_own_pods(resources: Registry) -> None:
     made = await create(resources, "Job", JOB)
     uid = made["metadata"]["uid"]
     assert made["spec"]["selector"] == {"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}
@@ -134,7 +134,7 @@ async def test_a_job_selects_its_own_pods(resources: Resources) -> None:
     assert (made["spec"]["completions"], made["spec"]["backoffLimit"]) == (1, 6)
 
 
-async def test_annotations_of_a_deployment_are_counted_as_changes(resources: Resources) -> None:
+async def test_annotations_of_a_deployment_are_counted_as_changes(resources: Registry) -> None:
     await create(resources, "Deployment", APP)
 
     def annotate(item: Object) -> Object:
@@ -162,7 +162,7 @@ async def test_annotations_of_a_deployment_are_counted_as_changes(resources: Res
     ],
 )
 async def test_some_fields_cannot_change(
-    resources: Resources, kind: str, spec: Object, field: str
+    resources: Registry, kind: str, spec: Object, field: str
 ) -> None:
     made = await create(resources, kind, spec)
     template = {**made["spec"]["template"], "metadata": {"labels": {**LABELS, "b": "c"}}}
@@ -176,7 +176,7 @@ async def test_some_fields_cannot_change(
         "completions": 7,
     }
     changes = {field: values[field], **({"template": template} if field == "selector" else {})}
-    with pytest.raises(Refused, match=f"spec.{field}: .*field is immutable"):
+    with pytest.raises(StatusError, match=f"spec.{field}: .*field is immutable"):
         await resources.update(
             kind_of(GROUPS.get(kind, "apps/v1"), kind),
             ("a", "a"),

@@ -10,8 +10,8 @@ from decube.parts.orchestrator.registry.admission.matching import Match
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
 _VERSION: Final = "admissionregistration.k8s.io/v1"
 _ALL: Final = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"]}
@@ -44,7 +44,7 @@ class Policy(NamedTuple):
 class BoundPolicies:
     """The policies of a kind that have bindings, by name."""
 
-    def __init__(self, kind: str, known: Known) -> None:
+    def __init__(self, kind: str, known: Listers) -> None:
         self._kind = kind_of(_VERSION, kind)
         self._binding_kind = kind_of(_VERSION, f"{kind}Binding")
         self._known = known

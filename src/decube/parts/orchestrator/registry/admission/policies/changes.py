@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from decube.parts.orchestrator.model.errors import Refused
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.custom.patch_types import OBJECT, untyped
 from decube.parts.orchestrator.registry.patches.managed.applying import Malformed, configured
@@ -16,7 +16,8 @@ from decube.parts.orchestrator.registry.patches.operations import UnequalValue, 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 def with_configuration(item: Object, value: Any, kind: ResourceKind) -> Object:  # noqa: ANN401
@@ -51,7 +52,7 @@ def with_patch(item: Object, value: Any) -> Object:  # noqa: ANN401 - any JSON
         operations.append(operation)
     try:
         patched: Object = apply_operations(item, operations)
-    except Refused as error:
+    except StatusError as error:
         if isinstance(error.__cause__, UnequalValue):
             return item
         raise ValueError(f"JSON Patch: {error.__cause__ or error.message}") from error

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from decube.parts.orchestrator.model.errors import CODES, Reason, Refused, forbidden, internal_error
+from decube.parts.orchestrator.model.errors import (
+    CODES,
+    Reason,
+    StatusError,
+    forbidden,
+    internal_error,
+)
 from decube.parts.orchestrator.registry.admission.expressions import data_of, excluded_by
 from decube.parts.orchestrator.registry.admission.matching import namespace_of
 from decube.parts.orchestrator.registry.admission.policies.bound import BoundPolicies
@@ -20,17 +26,18 @@ from decube.parts.orchestrator.registry.custom.rule_messages import Evaluation
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.policies.bound import Policy
     from decube.parts.orchestrator.registry.admission.reinvocation import Again
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
     Complete = Callable[[AdmissionRequest, Object], Object]
 
 
-class PolicyFailed(Refused):
+class PolicyFailed(StatusError):
     """A request that a policy cannot change. The status is 403 for all reasons."""
 
     @property
@@ -58,14 +65,14 @@ class _Call(NamedTuple):
 class MutatingPolicies:
     """The policies of a cluster. `complete` reads an object that one has changed."""
 
-    def __init__(self, known: Known, process: RuleProcess, complete: Complete) -> None:
+    def __init__(self, known: Listers, process: RuleProcess, complete: Complete) -> None:
         self._known = known
         self._process = process
         self._complete = complete
         self._policies = BoundPolicies("MutatingAdmissionPolicy", known)
 
     async def change(self, request: AdmissionRequest, again: Again, *, is_first: bool) -> bool:
-        """Change the object. Return whether that was necessary. Raises `Refused`."""
+        """Change the object. Return whether that was necessary. Raises `StatusError`."""
         policies = await self._policies.all()
         if not policies or request.item is None:
             return False
@@ -128,7 +135,7 @@ class MutatingPolicies:
             try:
                 item = await self._changed(call, mutation, request)
                 request.item = self._complete(request, item)
-            except Refused as refused:
+            except StatusError as refused:
                 raise internal_error(refused.message) from refused
             except (ValueError, TypeError) as failure:
                 _add_failure(failures, call.policy, call.binding, str(failure), "Invalid")

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from decube.model.label_selector import read_selector
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
 
 class Misconfigured(Exception):
@@ -17,7 +17,7 @@ class Misconfigured(Exception):
 
 
 async def params_for(
-    policy: Object, binding: Object, request: AdmissionRequest, known: Known
+    policy: Object, binding: Object, request: AdmissionRequest, known: Listers
 ) -> list[Object | None]:
     """Return the parameters; a policy is evaluated for each. Raises `Misconfigured`."""
     wanted, reference = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")

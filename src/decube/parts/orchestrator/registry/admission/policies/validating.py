@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import structlog
 
-from decube.parts.orchestrator.model.errors import Reason, Refused, forbidden
+from decube.parts.orchestrator.model.errors import Reason, StatusError, forbidden
 from decube.parts.orchestrator.registry.admission.expressions import data_of, excluded_by
 from decube.parts.orchestrator.registry.admission.matching import namespace_of
 from decube.parts.orchestrator.registry.admission.policies.bound import BoundPolicies
@@ -17,12 +17,13 @@ from decube.parts.orchestrator.registry.custom.rule_messages import Evaluation
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.policies.bound import Policy
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.registry.custom.rule_messages import Result
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
 _MESSAGE_BYTES_MAX: Final = 5 * 1024
 _log = structlog.get_logger("decube.kubernetes")
@@ -38,14 +39,14 @@ class Violation(NamedTuple):
 class ValidatingPolicies:
     """The policies of a cluster."""
 
-    def __init__(self, known: Known, process: RuleProcess) -> None:
+    def __init__(self, known: Listers, process: RuleProcess) -> None:
         self._known = known
         self._process = process
         self._policies = BoundPolicies("ValidatingAdmissionPolicy", known)
 
     async def check(self, request: AdmissionRequest) -> None:
-        """Check a request. Raises `Refused` for the first rule whose binding denies it."""
-        denials: list[Refused] = []
+        """Check a request. Raises `StatusError` for the first rule whose binding denies it."""
+        denials: list[StatusError] = []
         for policy in await self._policies.all():
             kind = await policy.match.kind_for(request, self._known)
             for binding, match in policy.bindings if kind else ():
@@ -119,7 +120,7 @@ def _failure(expression: str, error: str) -> str:
 
 def _follow(
     policy: Policy, binding: Object, request: AdmissionRequest, found: list[Violation]
-) -> Iterator[Refused]:
+) -> Iterator[StatusError]:
     """Do what a binding wants for violations: warn, log, or return refusals."""
     actions, name = binding["spec"]["validationActions"], binding["metadata"]["name"]
     for violation in found:
@@ -128,7 +129,7 @@ def _follow(
             text = f"{about} denied request: {violation.message}"
             refused = forbidden(request.kind, request.name, text)
             details = {**refused.details, "causes": [{"message": text}]}
-            yield Refused(violation.reason, refused.message, **details)
+            yield StatusError(violation.reason, refused.message, **details)
         if "Warn" in actions:
             request.client.warnings.append(f"Validation failed for {about}: {violation.message}")
         if "Audit" in actions:

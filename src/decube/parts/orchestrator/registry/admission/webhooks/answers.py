@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import CODES, Reason, Refused
+from decube.parts.orchestrator.model.errors import CODES, Reason, StatusError
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 class WebhookFailed(Exception):
@@ -95,7 +95,7 @@ def read_patch(response: Response) -> list[Object]:
     return operations or []
 
 
-class Denial(Refused):
+class Denial(StatusError):
     """A request that a webhook denied, with the status that it returned."""
 
     def __init__(self, name: str, status: Object) -> None:

@@ -30,11 +30,12 @@ if TYPE_CHECKING:
     from socket import socket
 
     from decube.client.connections import Answer
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.registry.admission.webhooks.answers import Response
     from decube.parts.orchestrator.registry.admission.webhooks.destinations import Place
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
 _AUTHORITIES_MAX: Final = 64
 _VERSIONS: Final = ("v1", "v1beta1")
@@ -46,7 +47,7 @@ _SUCCESS: Final = range(200, 300)
 class Caller:
     """Sends requests to webhooks."""
 
-    def __init__(self, known: Known) -> None:
+    def __init__(self, known: Listers) -> None:
         self._known = known
         self._ids = RandomIds()
 
@@ -68,7 +69,7 @@ class Caller:
         return read_response(answer, uid, version, is_mutating=is_mutating)
 
 
-async def post(config: Object, review: Object, timeout_s: int, known: Known) -> bytes:
+async def post(config: Object, review: Object, timeout_s: int, known: Listers) -> bytes:
     """Send a review to the server of a `clientConfig`, and return its answer.
 
     Raises `WebhookFailed`.
@@ -94,7 +95,7 @@ async def post(config: Object, review: Object, timeout_s: int, known: Known) -> 
     return answer.body
 
 
-def _tunnel(place: Place, known: Known) -> AbstractAsyncContextManager[socket | None]:
+def _tunnel(place: Place, known: Listers) -> AbstractAsyncContextManager[socket | None]:
     if place.pod is None or known.tunnels is None:
         return nullcontext()
     return known.tunnels.open(place.pod, place.port)

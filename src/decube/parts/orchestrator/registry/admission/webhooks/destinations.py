@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 from decube.kit.errors import system_reason
 from decube.kit.refused_addresses import read_address, refusal_of
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from decube.parts.orchestrator.model.labels import SERVICE_NAME
 from decube.parts.orchestrator.registry.admission.webhooks.answers import WebhookFailed
 from decube.parts.orchestrator.registry.simulated import is_simulated
@@ -28,13 +28,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from contextlib import AbstractAsyncContextManager
 
-    from decube.parts.orchestrator.model.kinds import Object
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
-_SERVICES: Final = kind_of("v1", "Service")
-_SLICES: Final = kind_of("discovery.k8s.io/v1", "EndpointSlice")
-_NODES: Final = kind_of("v1", "Node")
-_PODS: Final = kind_of("v1", "Pod")
 _PORT: Final = 443
 _THIS_MACHINE: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
 
@@ -61,7 +57,7 @@ class Place(NamedTuple):
     pod: Object | None = None
 
 
-async def place_of(config: Object, known: Known) -> Place:
+async def place_of(config: Object, known: Listers) -> Place:
     """Return where the requests for a `clientConfig` go. Raises `WebhookFailed`."""
     if service := config.get("service"):
         port = service.get("port") or _PORT
@@ -94,11 +90,11 @@ def permitted(addresses: Iterable[str | int], url: str, *, is_url: bool) -> str:
 
 
 async def _endpoint_of(
-    service: Object, port: int, known: Known, url: str
+    service: Object, port: int, known: Listers, url: str
 ) -> tuple[str, int, Object | None]:
     """Return the address, port and pod of a random endpoint. Raises `WebhookFailed`."""
     namespace, name = service["namespace"], service["name"]
-    found = await known.get(_SERVICES, namespace, name)
+    found = await known.get(SERVICES, namespace, name)
     if found is None:
         raise unreachable(url, f'service "{name}" not found')
     wanted = next((one for one in found["spec"].get("ports") or () if one["port"] == port), None)
@@ -106,7 +102,7 @@ async def _endpoint_of(
         raise unreachable(url, f'no service port {port} found for service "{name}"')
     slices = [
         one
-        for one in await known.all(_SLICES, namespace)
+        for one in await known.all(ENDPOINT_SLICES, namespace)
         if one["metadata"].get("labels", {}).get(SERVICE_NAME) == name
     ]
     ready = list(_ready(slices, wanted.get("name") or ""))
@@ -115,19 +111,19 @@ async def _endpoint_of(
     endpoint, target = secrets.choice(ready)
     pod = await _pod_of(endpoint, namespace, known)
     node_name = (endpoint if pod is None else pod["spec"]).get("nodeName")
-    node = await known.get(_NODES, "", node_name) if node_name else None
+    node = await known.get(NODES, "", node_name) if node_name else None
     if node is not None and is_simulated(node):
         text = f'service "{name}" leads to a simulated pod, to which this server sends nothing'
         raise unreachable(url, text)
     return permitted(endpoint["addresses"][:1], url, is_url=False), target, pod
 
 
-async def _pod_of(endpoint: Object, namespace: str, known: Known) -> Object | None:
+async def _pod_of(endpoint: Object, namespace: str, known: Listers) -> Object | None:
     """Return the pod that an endpoint stands for, if any."""
     reference = endpoint.get("targetRef") or {}
     if reference.get("kind") != "Pod" or not reference.get("name"):
         return None
-    pod = await known.get(_PODS, namespace, reference["name"])
+    pod = await known.get(PODS, namespace, reference["name"])
     address = None if pod is None else pod.get("status", {}).get("podIP")
     return pod if address == endpoint["addresses"][0] else None
 

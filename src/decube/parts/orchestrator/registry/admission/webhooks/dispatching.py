@@ -14,7 +14,16 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.offload import offload
-from decube.parts.orchestrator.model.errors import Refused, bad_request, forbidden, internal_error
+from decube.parts.orchestrator.model.errors import (
+    StatusError,
+    bad_request,
+    forbidden,
+    internal_error,
+)
+from decube.parts.orchestrator.model.kinds import (
+    MUTATING_WEBHOOK_CONFIGURATIONS,
+    VALIDATING_WEBHOOK_CONFIGURATIONS,
+)
 from decube.parts.orchestrator.registry.admission.expressions import data_of, excluded_by
 from decube.parts.orchestrator.registry.admission.versions import object_in, request_in
 from decube.parts.orchestrator.registry.admission.webhooks.answers import (
@@ -23,20 +32,21 @@ from decube.parts.orchestrator.registry.admission.webhooks.answers import (
     read_patch,
 )
 from decube.parts.orchestrator.registry.admission.webhooks.calls import Caller
-from decube.parts.orchestrator.registry.admission.webhooks.hooks import MUTATING, VALIDATING, Hooks
+from decube.parts.orchestrator.registry.admission.webhooks.hooks import Hooks
 from decube.parts.orchestrator.registry.patches.operations import apply_operations
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.reinvocation import Again
     from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
     from decube.parts.orchestrator.registry.admission.webhooks.answers import Response
     from decube.parts.orchestrator.registry.admission.webhooks.hooks import Hook
     from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.registry.known import Listers
 
     Complete = Callable[[AdmissionRequest, Object], Object]
 
@@ -47,16 +57,16 @@ _log = structlog.get_logger("decube.kubernetes")
 class Webhooks:
     """The webhooks of a cluster. `complete` reads an object that one has changed."""
 
-    def __init__(self, known: Known, process: RuleProcess, complete: Complete) -> None:
+    def __init__(self, known: Listers, process: RuleProcess, complete: Complete) -> None:
         self._known = known
         self._process = process
         self._complete = complete
         self._caller = Caller(known)
-        self._mutating = Hooks(MUTATING, known)
-        self._validating = Hooks(VALIDATING, known)
+        self._mutating = Hooks(MUTATING_WEBHOOK_CONFIGURATIONS, known)
+        self._validating = Hooks(VALIDATING_WEBHOOK_CONFIGURATIONS, known)
 
     async def change(self, request: AdmissionRequest, again: Again, *, is_first: bool) -> bool:
-        """Let webhooks change the object. Return whether one did. Raises `Refused`."""
+        """Let webhooks change the object. Return whether one did. Raises `StatusError`."""
         if not is_first:
             again.return_to(request.item)
         is_changed = False
@@ -76,7 +86,7 @@ class Webhooks:
         return is_changed
 
     async def check(self, request: AdmissionRequest) -> None:
-        """Let webhooks check a request. Raises `Refused`."""
+        """Let webhooks check a request. Raises `StatusError`."""
         found = [
             (hook, *await self._seen_by(hook, request)) for hook in await self._validating.all()
         ]
@@ -109,7 +119,7 @@ class Webhooks:
     async def _ask(
         self, hook: Hook, request: AdmissionRequest, kind: ResourceKind, *, is_mutating: bool
     ) -> Response | None:
-        """Return the answer of a webhook, None if it failed and may. Raises `Refused`."""
+        """Return the answer of a webhook, None if it failed and may. Raises `StatusError`."""
         if request.client.is_dry_run and hook.source.get("sideEffects") not in _HARMLESS:
             raise bad_request(f'admission webhook "{hook.name}" does not support dry run')
         try:
@@ -137,7 +147,7 @@ class Webhooks:
     ) -> bool:
         """Apply a patch to the object that a webhook has seen. Return whether that changes it.
 
-        Raises `Refused`.
+        Raises `StatusError`.
         """
         operations = read_patch(response)
         if not operations:
@@ -150,7 +160,7 @@ class Webhooks:
             patched = await offload(weight, apply_operations, seen.item, operations)
             patched = await object_in(patched, request.kind, self._known.converter)
             item = await offload(weight, self._complete, request, patched)
-        except Refused as error:
+        except StatusError as error:
             raise internal_error(error.message) from error
         is_changed = item != request.item
         request.item = item

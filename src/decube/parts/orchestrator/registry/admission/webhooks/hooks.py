@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.admission.matching import Match
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
-    from decube.parts.orchestrator.registry.known import Known
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.known import Listers
 
 _VERSION: Final = "admissionregistration.k8s.io/v1"
-MUTATING: Final = kind_of(_VERSION, "MutatingWebhookConfiguration")
-VALIDATING: Final = kind_of(_VERSION, "ValidatingWebhookConfiguration")
 
 
 class Hook(NamedTuple):
@@ -37,7 +35,7 @@ class Hook(NamedTuple):
 class Hooks:
     """The webhooks of the configurations of one kind, in the order in which they are called."""
 
-    def __init__(self, kind: ResourceKind, known: Known) -> None:
+    def __init__(self, kind: ResourceKind, known: Listers) -> None:
         self._kind = kind
         self._known = known
         self._seen: list[Object] = []

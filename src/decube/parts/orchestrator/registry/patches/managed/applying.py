@@ -41,7 +41,7 @@ from decube.parts.orchestrator.registry.patches.managed.sets import (
 from decube.parts.orchestrator.registry.patches.managed.updating import release
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.patches.managed.comparing import ObjectType
     from decube.parts.orchestrator.registry.patches.managed.shapes import Shape
 

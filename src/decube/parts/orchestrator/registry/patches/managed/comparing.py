@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, Shape
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _UNMANAGED: Final = frozenset({"apiVersion", "kind"})
 _UNMANAGED_METADATA: Final = frozenset(

@@ -14,7 +14,8 @@ from decube.parts.orchestrator.registry.patches.managed.shapes import shape_of
 from decube.parts.orchestrator.registry.patches.managed.updating import record_create, record_update
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
 
 _KINDS_MAX: Final = 1024

@@ -30,7 +30,7 @@ from decube.parts.orchestrator.registry.patches.managed.sets import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.patches.managed.comparing import Changes, ObjectType
     from decube.parts.orchestrator.registry.patches.managed.entries import Entry
 

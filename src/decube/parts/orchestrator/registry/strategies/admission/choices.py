@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _SELECTORS: Final = ("namespaceSelector", "objectSelector")
 _OPERATIONS: Final = frozenset({"*", "CREATE", "UPDATE", "DELETE", "CONNECT"})
@@ -26,7 +26,7 @@ def default_choice(source: Object, *rules: str) -> None:
             rule.setdefault("scope", "*")
 
 
-def check_choice(source: Object, at: str, causes: Causes) -> None:
+def check_choice(source: Object, at: str, causes: FieldErrors) -> None:
     """Check the selectors and the match policy."""
     if source.get("matchPolicy", "Exact") not in _POLICIES:
         causes.unsupported(f"{at}.matchPolicy", source["matchPolicy"], _POLICIES)
@@ -34,7 +34,7 @@ def check_choice(source: Object, at: str, causes: Causes) -> None:
         check_selector(source.get(name), f"{at}.{name}", causes)
 
 
-def check_rule(rule: Object, at: str, causes: Causes) -> None:
+def check_rule(rule: Object, at: str, causes: FieldErrors) -> None:
     """Check one rule."""
     operations = rule.get("operations") or []
     if not operations:
@@ -55,12 +55,12 @@ def check_rule(rule: Object, at: str, causes: Causes) -> None:
         causes.unsupported(f"{at}.scope", rule["scope"], _SCOPES)
 
 
-def _check_alone(values: list[str], field: str, title: str, causes: Causes) -> None:
+def _check_alone(values: list[str], field: str, title: str, causes: FieldErrors) -> None:
     if len(values) > 1 and "*" in values:
         causes.invalid(field, values, f"if '*' is present, must not specify other {title}")
 
 
-def _check_resources(resources: list[str], field: str, causes: Causes) -> None:
+def _check_resources(resources: list[str], field: str, causes: FieldErrors) -> None:
     """Check resources: none may be chosen twice, by its name and by `*`."""
     if not resources:
         causes.required(field)

@@ -9,13 +9,13 @@ from decube.parts.orchestrator.registry.formats import qualified_name
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _CONDITIONS_MAX: Final = 64
 
 
-def check_conditions(conditions: Sequence[Object], field: str, causes: Causes) -> None:
+def check_conditions(conditions: Sequence[Object], field: str, causes: FieldErrors) -> None:
     """Check what can be checked without compiling."""
     if len(conditions) > _CONDITIONS_MAX:
         causes.too_many(field, len(conditions), _CONDITIONS_MAX)

@@ -10,25 +10,25 @@ from decube.parts.orchestrator.registry.strategies.admission.policy_parts import
     default_binding,
     default_policy,
 )
-from decube.parts.orchestrator.registry.strategies.base import Rules
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _OPERATIONS: Final = frozenset({"*", "CONNECT", "CREATE", "UPDATE"})
 _REPETITIONS: Final = frozenset({"IfNeeded", "Never"})
 _FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 
 
-class MutatingPolicies(Rules):
+class MutatingPolicies(Strategy):
     """Changes of objects in CEL."""
 
     def default(self, item: Object) -> None:
         """Set the defaults."""
         default_policy(item["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check all but the expressions."""
         spec = item["spec"]
         check_policy(spec, causes)
@@ -44,20 +44,20 @@ class MutatingPolicies(Rules):
             causes.unsupported("spec.reinvocationPolicy", repetition, _REPETITIONS)
 
 
-class MutatingBindings(Rules):
+class MutatingBindings(Strategy):
     """For which requests a policy is used."""
 
     def default(self, item: Object) -> None:
         """Set the defaults."""
         default_binding(item["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         check_binding(item["spec"], causes)
         _check_operations(item["spec"].get("matchResources"), "spec.matchResources", causes)
 
 
-def _check_operations(match: Object | None, at: str, causes: Causes) -> None:
+def _check_operations(match: Object | None, at: str, causes: FieldErrors) -> None:
     """Refuse deletions: they have no object to change."""
     for rule in (match or {}).get("resourceRules") or ():
         for operation in rule.get("operations") or ():
@@ -65,7 +65,7 @@ def _check_operations(match: Object | None, at: str, causes: Causes) -> None:
                 causes.unsupported(f"{at}.resourceRules.operations", operation, _OPERATIONS)
 
 
-def _check_mutation(mutation: Object, at: str, causes: Causes) -> None:
+def _check_mutation(mutation: Object, at: str, causes: FieldErrors) -> None:
     """Check that a mutation has what its type needs, and nothing else."""
     wanted = mutation.get("patchType")
     if not wanted:

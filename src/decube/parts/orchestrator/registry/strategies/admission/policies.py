@@ -12,24 +12,24 @@ from decube.parts.orchestrator.registry.strategies.admission.policy_parts import
     default_binding,
     default_policy,
 )
-from decube.parts.orchestrator.registry.strategies.base import Rules
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ACTIONS: Final = frozenset({"Audit", "Deny", "Warn"})
 _REASONS: Final = frozenset({"Forbidden", "Invalid", "RequestEntityTooLarge"})
 
 
-class ValidatingPolicies(Rules):
+class ValidatingPolicies(Strategy):
     """Rules in CEL for requests."""
 
     def default(self, item: Object) -> None:
         """Set the defaults."""
         default_policy(item["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check all but the expressions."""
         spec = item["spec"]
         check_policy(spec, causes)
@@ -42,14 +42,14 @@ class ValidatingPolicies(Rules):
         _check_annotations(item, causes)
 
 
-class Bindings(Rules):
+class Bindings(Strategy):
     """For which requests a policy is used, and what follows."""
 
     def default(self, item: Object) -> None:
         """Set the defaults."""
         default_binding(item["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_binding(spec, causes)
@@ -69,7 +69,7 @@ class Bindings(Rules):
             causes.required(field, "at least one validation action is required")
 
 
-def _check_validation(rule: Object, at: str, causes: Causes) -> None:
+def _check_validation(rule: Object, at: str, causes: FieldErrors) -> None:
     if not (rule.get("expression") or "").strip():
         causes.required(f"{at}.expression", "expression is not specified")
     for name in ("messageExpression", "message"):
@@ -81,7 +81,7 @@ def _check_validation(rule: Object, at: str, causes: Causes) -> None:
         causes.unsupported(f"{at}.reason", rule["reason"], _REASONS)
 
 
-def _check_annotations(item: Object, causes: Causes) -> None:
+def _check_annotations(item: Object, causes: FieldErrors) -> None:
     for number, note in enumerate(item["spec"].get("auditAnnotations") or ()):
         at, key = f"spec.auditAnnotations[{number}]", note.get("key") or ""
         if fault := qualified_name(f"{item['metadata'].get('name', '')}/{key}"):

@@ -17,8 +17,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import check_choi
 from decube.parts.orchestrator.registry.strategies.core.values import check_name
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _RULES: Final = ("resourceRules", "excludeResourceRules")
 _FAILURES: Final = frozenset({"Fail", "Ignore"})
@@ -38,7 +38,7 @@ def default_binding(spec: Object) -> None:
         default_choice(spec["matchResources"], *_RULES)
 
 
-def check_policy(spec: Object, causes: Causes) -> None:
+def check_policy(spec: Object, causes: FieldErrors) -> None:
     """Check for which requests a policy is, and its variables."""
     check_value(spec["failurePolicy"], _FAILURES, "spec.failurePolicy", causes)
     for name in ("apiVersion", "kind") if spec.get("paramKind") is not None else ():
@@ -56,7 +56,7 @@ def check_policy(spec: Object, causes: Causes) -> None:
         _check_variable(variable, f"spec.variables[{number}]", causes)
 
 
-def check_binding(spec: Object, causes: Causes) -> None:
+def check_binding(spec: Object, causes: FieldErrors) -> None:
     """Check for which requests a binding is, and its parameters."""
     check_name(spec.get("policyName"), subdomain, "spec.policyName", causes)
     if (reference := spec.get("paramRef")) is not None:
@@ -65,14 +65,14 @@ def check_binding(spec: Object, causes: Causes) -> None:
         _check_match(spec["matchResources"], "spec.matchResources", causes)
 
 
-def _check_match(match: Object, at: str, causes: Causes) -> None:
+def _check_match(match: Object, at: str, causes: FieldErrors) -> None:
     check_choice(match, at, causes)
     for name in _RULES:
         for number, rule in enumerate(match.get(name) or ()):
             check_rule(rule, f"{at}.{name}[{number}]", causes)
 
 
-def _check_variable(variable: Object, at: str, causes: Causes) -> None:
+def _check_variable(variable: Object, at: str, causes: FieldErrors) -> None:
     name = variable.get("name") or ""
     if not name.strip():
         causes.required(f"{at}.name", "name is not specified")
@@ -82,7 +82,7 @@ def _check_variable(variable: Object, at: str, causes: Causes) -> None:
         causes.required(f"{at}.expression", "expression is not specified")
 
 
-def _check_reference(reference: Object, causes: Causes) -> None:
+def _check_reference(reference: Object, causes: FieldErrors) -> None:
     name, selector = reference.get("name"), reference.get("selector")
     at = "spec.paramRef"
     if name and selector is not None:

@@ -13,12 +13,12 @@ from decube.parts.orchestrator.registry.strategies.admission.choices import (
     default_choice,
 )
 from decube.parts.orchestrator.registry.strategies.admission.conditions import check_conditions
-from decube.parts.orchestrator.registry.strategies.base import Rules
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.values import check_port
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _VERSIONS: Final = ("v1", "v1beta1")
 _FAILURES: Final = frozenset({"Fail", "Ignore"})
@@ -29,7 +29,7 @@ _TIMEOUT_S_MAX: Final = 30
 _NAME_PARTS_MIN: Final = 3
 
 
-class WebhookConfigurations(Rules):
+class WebhookConfigurations(Strategy):
     """Servers that check requests, or also change objects."""
 
     def __init__(self, *, is_mutating: bool) -> None:
@@ -46,7 +46,7 @@ class WebhookConfigurations(Rules):
             if service := hook["clientConfig"].get("service"):
                 service.setdefault("port", 443)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check each webhook."""
         names = set()
         for number, hook in enumerate(item.get("webhooks") or ()):
@@ -57,7 +57,7 @@ class WebhookConfigurations(Rules):
             names.add(hook["name"])
 
 
-def _check_hook(hook: Object, at: str, causes: Causes) -> None:
+def _check_hook(hook: Object, at: str, causes: FieldErrors) -> None:
     _check_name(hook["name"], f"{at}.name", causes)
     for number, rule in enumerate(hook.get("rules") or ()):
         check_rule(rule, f"{at}.rules[{number}]", causes)
@@ -81,7 +81,7 @@ def _check_hook(hook: Object, at: str, causes: Causes) -> None:
     )
 
 
-def _check_name(name: str, field: str, causes: Causes) -> None:
+def _check_name(name: str, field: str, causes: FieldErrors) -> None:
     if not name:
         causes.required(field)
     elif fault := formats.subdomain(name):
@@ -91,7 +91,7 @@ def _check_name(name: str, field: str, causes: Causes) -> None:
         causes.invalid(field, name, text)
 
 
-def check_client(config: Object, at: str, causes: Causes) -> None:
+def check_client(config: Object, at: str, causes: FieldErrors) -> None:
     """Check where a webhook is."""
     url, service = config.get("url"), config.get("service")
     if (url is None) == (service is None):
@@ -108,7 +108,7 @@ def check_client(config: Object, at: str, causes: Causes) -> None:
             causes.invalid(f"{at}.service.path", path, "must start with a '/'")
 
 
-def _check_url(url: str, field: str, causes: Causes) -> None:
+def _check_url(url: str, field: str, causes: FieldErrors) -> None:
     try:
         parts = urlsplit(url)
         _ = parts.port
@@ -128,7 +128,7 @@ def _check_url(url: str, field: str, causes: Causes) -> None:
             causes.invalid(field, value, text)
 
 
-def check_review_versions(versions: list[str], field: str, causes: Causes) -> None:
+def check_review_versions(versions: list[str], field: str, causes: FieldErrors) -> None:
     """Check in which versions a webhook understands reviews."""
     known = ", ".join(_VERSIONS)
     if not versions:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from decube.parts.orchestrator.registry.strategies.base import Data
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 class ServiceAccounts(Data):

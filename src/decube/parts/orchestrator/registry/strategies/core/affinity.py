@@ -13,8 +13,8 @@ from decube.parts.orchestrator.registry.strategies.core.selectors import (
 from decube.parts.orchestrator.registry.strategies.core.values import check_form
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED: Final = "preferredDuringSchedulingIgnoredDuringExecution"
@@ -24,7 +24,7 @@ _POLICIES: Final = frozenset({"Honor", "Ignore"})
 _POSITIVE: Final = "must be greater than zero"
 
 
-def check_affinity(affinity: Object, at: str, causes: Causes) -> None:
+def check_affinity(affinity: Object, at: str, causes: FieldErrors) -> None:
     """Check the affinity of a pod."""
     if nodes := affinity.get("nodeAffinity"):
         field = f"{at}.nodeAffinity"
@@ -46,7 +46,7 @@ def check_affinity(affinity: Object, at: str, causes: Causes) -> None:
             _check_pod_term(term["podAffinityTerm"], f"{place}.podAffinityTerm", causes)
 
 
-def check_node_selector(selector: Object, at: str, causes: Causes) -> None:
+def check_node_selector(selector: Object, at: str, causes: FieldErrors) -> None:
     """Check which nodes are possible."""
     if not selector["nodeSelectorTerms"]:
         text = "must have at least one node selector term"
@@ -55,13 +55,13 @@ def check_node_selector(selector: Object, at: str, causes: Causes) -> None:
         _check_node_term(term, f"{at}.nodeSelectorTerms[{number}]", causes)
 
 
-def _check_weight(weight: int, at: str, causes: Causes) -> None:
+def _check_weight(weight: int, at: str, causes: FieldErrors) -> None:
     if not 0 < weight <= _WEIGHT_MAX:
         causes.invalid(f"{at}.weight", weight, f"must be in the range 1-{_WEIGHT_MAX}")
 
 
 def _check_node_term(
-    term: Object, at: str, causes: Causes, *, has_free_values: bool = False
+    term: Object, at: str, causes: FieldErrors, *, has_free_values: bool = False
 ) -> None:
     for number, requirement in enumerate(term.get("matchExpressions", ())):
         field = f"{at}.matchExpressions[{number}]"
@@ -72,7 +72,7 @@ def _check_node_term(
         _check_node_field(requirement, f"{at}.matchFields[{number}]", causes)
 
 
-def _check_node_field(requirement: Object, at: str, causes: Causes) -> None:
+def _check_node_field(requirement: Object, at: str, causes: FieldErrors) -> None:
     values = requirement.get("values", ())
     if requirement["operator"] not in ("In", "NotIn"):
         text = "not a valid selector operator"
@@ -87,7 +87,7 @@ def _check_node_field(requirement: Object, at: str, causes: Causes) -> None:
         check_form(value, formats.subdomain, f"{at}.values[{number}]", causes)
 
 
-def _check_pod_term(term: Object, at: str, causes: Causes) -> None:
+def _check_pod_term(term: Object, at: str, causes: FieldErrors) -> None:
     for name in ("labelSelector", "namespaceSelector"):
         check_selector(term.get(name), f"{at}.{name}", causes)
     for name in term.get("namespaces", ()):
@@ -99,7 +99,7 @@ def _check_pod_term(term: Object, at: str, causes: Causes) -> None:
     check_form(term["topologyKey"], formats.qualified_name, f"{at}.topologyKey", causes)
 
 
-def _check_label_keys(term: Object, name: str, at: str, causes: Causes) -> None:
+def _check_label_keys(term: Object, name: str, at: str, causes: FieldErrors) -> None:
     """Check keys whose values come from the labels of the pod itself."""
     keys = term.get(name, ())
     if keys and "labelSelector" not in term:
@@ -116,7 +116,7 @@ def _check_label_keys(term: Object, name: str, at: str, causes: Causes) -> None:
             causes.invalid(f"{at}[{number}]", key, text)
 
 
-def check_spread(constraints: list[Object], at: str, causes: Causes) -> None:
+def check_spread(constraints: list[Object], at: str, causes: FieldErrors) -> None:
     """Check how pods spread over zones or nodes."""
     seen: dict[tuple[str, str], str] = {}
     for number, constraint in enumerate(constraints):
@@ -140,7 +140,7 @@ def check_spread(constraints: list[Object], at: str, causes: Causes) -> None:
         check_selector(constraint.get("labelSelector"), f"{field}.labelSelector", causes)
 
 
-def _check_domains(constraint: Object, at: str, causes: Causes) -> None:
+def _check_domains(constraint: Object, at: str, causes: FieldErrors) -> None:
     number, action = constraint.get("minDomains"), constraint["whenUnsatisfiable"]
     if number is None:
         return

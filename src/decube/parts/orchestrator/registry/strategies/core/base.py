@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.registry.strategies.base import Data, Rules, keep
+from decube.parts.orchestrator.registry.strategies.base import Data, Strategy, keep
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
-class CoreRules(Rules):
+class CoreRules(Strategy):
     """A kind whose status can be written together with metadata, as nodes do it."""
 
     has_generation = False

@@ -14,8 +14,8 @@ from decube.parts.orchestrator.registry.strategies.core.selectors import check_s
 from decube.parts.orchestrator.registry.strategies.core.values import check_form
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 ACCESS_MODES: Final = frozenset(
     {"ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"}
@@ -35,7 +35,7 @@ def default_claim_spec(spec: Object) -> None:
         round_amounts(spec.get("resources", {}).get(name))
 
 
-def check_access_modes(modes: list[str], field: str, causes: Causes) -> None:
+def check_access_modes(modes: list[str], field: str, causes: FieldErrors) -> None:
     """Check how nodes can use a volume."""
     for mode in modes:
         if mode not in ACCESS_MODES:
@@ -44,7 +44,7 @@ def check_access_modes(modes: list[str], field: str, causes: Causes) -> None:
         causes.forbidden(field, "may not use ReadWriteOncePod with other access modes")
 
 
-def check_claim_spec(spec: Object, at: str, causes: Causes) -> None:
+def check_claim_spec(spec: Object, at: str, causes: FieldErrors) -> None:
     """Check a claim, also one in a template."""
     modes = spec.get("accessModes", [])
     if not modes:
@@ -68,7 +68,7 @@ def check_claim_spec(spec: Object, at: str, causes: Causes) -> None:
         causes.invalid(at, source, "must match dataSourceRef")
 
 
-def _check_data_source(source: Object, at: str, causes: Causes) -> None:
+def _check_data_source(source: Object, at: str, causes: FieldErrors) -> None:
     for name in ("name", "kind"):
         if not source[name]:
             causes.required(f"{at}.{name}")
@@ -102,11 +102,11 @@ class PersistentVolumeClaims(Described):
         keep(item, before, "status")
         _complete_data_source(item["spec"], before["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a claim."""
         check_claim_spec(item["spec"], "spec", causes)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that only the size of a bound claim changes, and grows."""
         now, old = dict(item["spec"]), dict(before["spec"])
         if not old.get("volumeName"):

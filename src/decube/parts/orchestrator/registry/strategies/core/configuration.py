@@ -11,8 +11,8 @@ from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _BYTES_MAX: Final = 1024 * 1024
 _FIXED: Final = "field is immutable when `immutable` is set"
@@ -29,7 +29,7 @@ _KEYS: Final = {
 class ConfigMaps(Data):
     """The rules of ConfigMaps."""
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the keys and the size."""
         texts, files = item.get("data", {}), item.get("binaryData", {})
         _check_keys(texts, "data", causes)
@@ -39,7 +39,7 @@ class ConfigMaps(Data):
         if sum(len(text.encode()) for text in texts.values()) + _size(files) > _BYTES_MAX:
             causes.too_long("", _BYTES_MAX)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a fixed ConfigMap stays."""
         _check_fixed(item, before, ("data", "binaryData"), causes)
 
@@ -54,7 +54,7 @@ class Secrets(Data):
             encoded = {key: base64.b64encode(text.encode()).decode() for key, text in texts.items()}
             item["data"] = {**item.get("data", {}), **encoded}
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the keys, also those that the type needs."""
         data, kind = item.get("data", {}), item["type"]
         _check_keys(data, "data", causes)
@@ -73,14 +73,14 @@ class Secrets(Data):
         ):
             causes.required(f"metadata.annotations[{_ACCOUNT}]")
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the type stays, and all data of a fixed Secret."""
         if item["type"] != before["type"]:
             causes.invalid("type", item["type"], IMMUTABLE)
         _check_fixed(item, before, ("data",), causes)
 
 
-def _check_keys(data: dict[str, str], field: str, causes: Causes) -> None:
+def _check_keys(data: dict[str, str], field: str, causes: FieldErrors) -> None:
     for key in data:
         if fault := formats.data_key(key):
             causes.invalid(f"{field}[{key}]", key, fault)
@@ -91,7 +91,7 @@ def _size(data: dict[str, str]) -> int:
     return sum(len(text) * 3 // 4 - text.count("=", -2) for text in data.values())
 
 
-def _check_json(text: str, field: str, causes: Causes) -> None:
+def _check_json(text: str, field: str, causes: FieldErrors) -> None:
     try:
         is_object = isinstance(decode_json(base64.b64decode(text))[0], dict)
     except ValueError:
@@ -100,7 +100,7 @@ def _check_json(text: str, field: str, causes: Causes) -> None:
         causes.invalid(field, "<secret contents redacted>", "the value is not a JSON object")
 
 
-def _check_fixed(item: Object, before: Object, names: tuple[str, ...], causes: Causes) -> None:
+def _check_fixed(item: Object, before: Object, names: tuple[str, ...], causes: FieldErrors) -> None:
     if not before.get("immutable"):
         return
     if not item.get("immutable"):

@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from collections.abc import Set as AbstractSet
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 CONTAINERS: Final = ("containers", "initContainers", "ephemeralContainers")
 _MESSAGE_POLICIES: Final = ("File", "FallbackToLogsOnError")
@@ -66,7 +66,7 @@ def default_container(container: Object) -> None:
     round_amounts(resources.get("requests"))
 
 
-def check_containers(around: Surroundings, at: str, causes: Causes) -> None:
+def check_containers(around: Surroundings, at: str, causes: FieldErrors) -> None:
     """Check all containers of a pod."""
     spec = around.spec
     names: set[str] = set()
@@ -95,14 +95,14 @@ def check_containers(around: Surroundings, at: str, causes: Causes) -> None:
     _check_ephemeral(around, names, f"{at}.ephemeralContainers", causes)
 
 
-def _check_unique(name: str, names: set[str], at: str, causes: Causes) -> None:
+def _check_unique(name: str, names: set[str], at: str, causes: FieldErrors) -> None:
     if name in names:
         causes.duplicate(f"{at}.name", name)
     elif name:
         names.add(name)
 
 
-def _check_container(container: Object, around: Surroundings, at: str, causes: Causes) -> None:
+def _check_container(container: Object, around: Surroundings, at: str, causes: FieldErrors) -> None:
     """Check what all containers have."""
     check_name(container["name"], formats.dns_label, f"{at}.name", causes)
     if not container.get("image"):
@@ -126,7 +126,7 @@ def _check_container(container: Object, around: Surroundings, at: str, causes: C
         check_container_security(context, field, causes, has_host_users=has_host_users)
 
 
-def _check_ports(ports: list[Object], at: str, causes: Causes) -> None:
+def _check_ports(ports: list[Object], at: str, causes: FieldErrors) -> None:
     names: set[str] = set()
     for number, port in enumerate(ports):
         field = f"{at}[{number}]"
@@ -142,7 +142,7 @@ def _check_ports(ports: list[Object], at: str, causes: Causes) -> None:
         check_choice(port["protocol"], PROTOCOLS, f"{field}.protocol", causes)
 
 
-def _check_host_ports(containers: list[Object] | tuple[()], at: str, causes: Causes) -> None:
+def _check_host_ports(containers: list[Object] | tuple[()], at: str, causes: FieldErrors) -> None:
     """Check that containers do not share a port of the node."""
     used: set[str] = set()
     for place, container in enumerate(containers):
@@ -155,7 +155,7 @@ def _check_host_ports(containers: list[Object] | tuple[()], at: str, causes: Cau
             used.add(key)
 
 
-def _check_claims(resources: Object, known: AbstractSet[str], at: str, causes: Causes) -> None:
+def _check_claims(resources: Object, known: AbstractSet[str], at: str, causes: FieldErrors) -> None:
     """Check that devices of a container are among those of its pod."""
     for number, claim in enumerate(resources.get("claims", ())):
         if not claim["name"]:
@@ -164,7 +164,7 @@ def _check_claims(resources: Object, known: AbstractSet[str], at: str, causes: C
             causes.not_found(f"{at}[{number}]", claim["name"])
 
 
-def _check_resizing(container: Object, spec: Object, at: str, causes: Causes) -> None:
+def _check_resizing(container: Object, spec: Object, at: str, causes: FieldErrors) -> None:
     """Check what happens when a running container gets other resources."""
     resources: set[str] = set()
     for number, policy in enumerate(container.get("resizePolicy", ())):
@@ -178,7 +178,7 @@ def _check_resizing(container: Object, spec: Object, at: str, causes: Causes) ->
             causes.invalid(at, policy["restartPolicy"], text)
 
 
-def _check_restarts(container: Object, at: str, causes: Causes) -> None:
+def _check_restarts(container: Object, at: str, causes: FieldErrors) -> None:
     policy, rules = container.get("restartPolicy"), container.get("restartPolicyRules", ())
     if policy is None and rules:
         text = "must specify restartPolicy when restart rules are used"
@@ -187,7 +187,7 @@ def _check_restarts(container: Object, at: str, causes: Causes) -> None:
         causes.unsupported(f"{at}.restartPolicy", policy, _RESTART_POLICIES)
 
 
-def _check_ephemeral(around: Surroundings, names: set[str], at: str, causes: Causes) -> None:
+def _check_ephemeral(around: Surroundings, names: set[str], at: str, causes: FieldErrors) -> None:
     """Check containers that were added for debugging."""
     others = frozenset(names)
     for number, container in enumerate(around.spec.get("ephemeralContainers", ())):

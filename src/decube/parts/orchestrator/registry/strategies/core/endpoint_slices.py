@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.metadata import check_labels
-from decube.parts.orchestrator.registry.strategies.base import Rules
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.endpoints import check_endpoint_ip
 from decube.parts.orchestrator.registry.strategies.core.values import (
     PROTOCOLS,
@@ -18,8 +18,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _FAMILIES: Final = {"IPv4": 4, "IPv6": 6}
 _TYPES: Final = frozenset({*_FAMILIES, "FQDN"})
@@ -28,7 +28,7 @@ _ADDRESSES_MAX: Final = 100
 _PORTS_MAX: Final = 20_000
 
 
-class EndpointSlices(Rules):
+class EndpointSlices(Strategy):
     """The rules of EndpointSlices."""
 
     def default(self, item: Object) -> None:
@@ -37,12 +37,12 @@ class EndpointSlices(Rules):
             port.setdefault("name", "")
             port.setdefault("protocol", "TCP")
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the addresses and ports."""
         _check_ports(item, causes)
         _check_endpoints(item, causes)
 
-    def check_update(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check what has changed, and that the kind of the addresses stays."""
         _check_ports(item, causes)
         if item["endpoints"] != before["endpoints"]:
@@ -51,7 +51,7 @@ class EndpointSlices(Rules):
             causes.invalid("addressType", item["addressType"], IMMUTABLE)
 
 
-def _check_endpoints(item: Object, causes: Causes) -> None:
+def _check_endpoints(item: Object, causes: FieldErrors) -> None:
     endpoints = item["endpoints"] or []
     if len(endpoints) > _ENDPOINTS_MAX:
         causes.too_many("endpoints", len(endpoints), _ENDPOINTS_MAX)
@@ -60,7 +60,7 @@ def _check_endpoints(item: Object, causes: Causes) -> None:
         _check_endpoint(endpoint, item["addressType"], f"endpoints[{number}]", causes)
 
 
-def _check_ports(item: Object, causes: Causes) -> None:
+def _check_ports(item: Object, causes: FieldErrors) -> None:
     """Check the type of the addresses, and the ports."""
     check_choice(item["addressType"], _TYPES, "addressType", causes)
     ports = item["ports"] or []
@@ -80,7 +80,7 @@ def _check_ports(item: Object, causes: Causes) -> None:
             check_form(port["appProtocol"], formats.qualified_name, f"{field}.appProtocol", causes)
 
 
-def _check_endpoint(endpoint: Object, address_type: str, at: str, causes: Causes) -> None:
+def _check_endpoint(endpoint: Object, address_type: str, at: str, causes: FieldErrors) -> None:
     addresses = endpoint["addresses"] or []
     if not addresses:
         causes.required(f"{at}.addresses", "must contain at least 1 address")
@@ -95,7 +95,9 @@ def _check_endpoint(endpoint: Object, address_type: str, at: str, causes: Causes
     check_labels(endpoint.get("deprecatedTopology"), f"{at}.deprecatedTopology", causes)
 
 
-def _check_address(address: str, address_type: str, at: str, number: int, causes: Causes) -> None:
+def _check_address(
+    address: str, address_type: str, at: str, number: int, causes: FieldErrors
+) -> None:
     """Check an address. Those of other types are names."""
     version, field = _FAMILIES.get(address_type), f"{at}[{number}]"
     if version is None:

@@ -16,8 +16,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _LISTS: Final = ("addresses", "notReadyAddresses")
 _MULTICAST: Final = (ipaddress.ip_network("224.0.0.0/24"), ipaddress.ip_network("ff02::/16"))
@@ -32,7 +32,7 @@ class Endpoints(Data):
             for port in subset.get("ports", ()):
                 port.setdefault("protocol", "TCP")
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the addresses and ports."""
         for number, subset in enumerate(item.get("subsets", ())):
             field = f"subsets[{number}]"
@@ -46,7 +46,7 @@ class Endpoints(Data):
                 _check_port(port, f"{field}.ports[{place}]", causes, needs_name=len(ports) > 1)
 
 
-def _check_address(address: Object, at: str, causes: Causes) -> None:
+def _check_address(address: Object, at: str, causes: FieldErrors) -> None:
     check_ip(address["ip"], f"{at}.ip", causes)
     check_endpoint_ip(address["ip"], f"{at}.ip", causes)
     if address.get("hostname"):
@@ -55,7 +55,7 @@ def _check_address(address: Object, at: str, causes: Causes) -> None:
         check_form(address["nodeName"], formats.subdomain, f"{at}.nodeName", causes)
 
 
-def check_endpoint_ip(text: str, field: str, causes: Causes) -> None:
+def check_endpoint_ip(text: str, field: str, causes: FieldErrors) -> None:
     """Check that an address belongs to one machine, and not to every machine itself."""
     try:
         found = ipaddress.ip_address(text)
@@ -75,7 +75,7 @@ def check_endpoint_ip(text: str, field: str, causes: Causes) -> None:
         causes.invalid(field, text, fault)
 
 
-def _check_port(port: Object, at: str, causes: Causes, *, needs_name: bool) -> None:
+def _check_port(port: Object, at: str, causes: FieldErrors, *, needs_name: bool) -> None:
     if port.get("name"):
         check_form(port["name"], formats.dns_label, f"{at}.name", causes)
     elif needs_name:

@@ -15,8 +15,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _POD_FIELDS: Final = frozenset(
     {
@@ -72,7 +72,7 @@ def variable_name(text: str) -> str:
     )
 
 
-def check_environment(container: Object, at: str, causes: Causes) -> None:
+def check_environment(container: Object, at: str, causes: FieldErrors) -> None:
     """Check the variables of a container."""
     for number, variable in enumerate(container.get("env", ())):
         field = f"{at}.env[{number}]"
@@ -95,7 +95,7 @@ def check_environment(container: Object, at: str, causes: Causes) -> None:
             causes.invalid(f"{at}.envFrom", "", text)
 
 
-def _check_source(variable: Object, at: str, causes: Causes) -> None:
+def _check_source(variable: Object, at: str, causes: FieldErrors) -> None:
     source = variable["valueFrom"]
     found = [name for name in _SOURCES if name in source]
     for name in found:
@@ -113,7 +113,7 @@ def _check_source(variable: Object, at: str, causes: Causes) -> None:
 
 
 def check_field(
-    reference: Object, at: str, causes: Causes, choices: frozenset[str] = _POD_FIELDS
+    reference: Object, at: str, causes: FieldErrors, choices: frozenset[str] = _POD_FIELDS
 ) -> None:
     """Check a reference to a field of the pod."""
     path = reference["fieldPath"]
@@ -137,7 +137,7 @@ def check_field(
 
 
 def check_amount_reference(
-    reference: Object, at: str, causes: Causes, *, needs_container: bool = False
+    reference: Object, at: str, causes: FieldErrors, *, needs_container: bool = False
 ) -> None:
     """Check a reference to an amount that a container requests or may use."""
     name = reference["resource"]
@@ -156,13 +156,13 @@ def check_amount_reference(
         causes.invalid(f"{at}.divisor", name, text)
 
 
-def _check_key(reference: Object, at: str, causes: Causes) -> None:
+def _check_key(reference: Object, at: str, causes: FieldErrors) -> None:
     """Check a reference to a key of a ConfigMap or Secret."""
     check_form(reference.get("name", ""), formats.subdomain, f"{at}.name", causes)
     check_name(reference["key"], formats.data_key, f"{at}.key", causes)
 
 
-def _check_file(reference: Object, at: str, causes: Causes) -> None:
+def _check_file(reference: Object, at: str, causes: FieldErrors) -> None:
     check_name(reference["key"], variable_name, f"{at}.key", causes)
     check_name(reference["volumeName"], formats.dns_label, f"{at}.volumeName", causes)
     if reference["path"]:
@@ -171,7 +171,7 @@ def _check_file(reference: Object, at: str, causes: Causes) -> None:
         causes.required(f"{at}.path")
 
 
-_SOURCES: Final[dict[str, Callable[[dict[str, Any], str, Causes], None]]] = {
+_SOURCES: Final[dict[str, Callable[[dict[str, Any], str, FieldErrors], None]]] = {
     "fieldRef": check_field,
     "resourceFieldRef": check_amount_reference,
     "configMapKeyRef": _check_key,

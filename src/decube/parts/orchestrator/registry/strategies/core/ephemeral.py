@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 EPHEMERAL: Final = "ephemeralcontainers"
 """The URL of a pod by which it gets them."""
@@ -23,7 +23,7 @@ def keep_all_but_ephemeral(item: Object, before: Object) -> None:
         item["spec"][_FIELD] = added
 
 
-def check_ephemeral_change(item: Object, before: Object, causes: Causes) -> None:
+def check_ephemeral_change(item: Object, before: Object, causes: FieldErrors) -> None:
     """Check that the existing containers stay as they are."""
     found = {one["name"]: one for one in item["spec"].get(_FIELD, ())}
     for container in before["spec"].get(_FIELD, ()):

@@ -11,8 +11,8 @@ from decube.parts.orchestrator.registry.strategies.base import Data
 from decube.parts.orchestrator.registry.strategies.core.values import check_form
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _DIFFERS: Final = "does not match event.namespace"
 _LENGTHS_MAX: Final = {"reportingInstance": 128, "action": 128, "reason": 128}
@@ -26,7 +26,7 @@ _OF_CLUSTER: Final = ("default", "kube-system")
 class Events(Data):
     """The rules of events. Those with an `eventTime` come from newer programs."""
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check an event."""
         namespace = item["metadata"].get("namespace", "")
         about = item["involvedObject"].get("namespace", "")
@@ -52,11 +52,11 @@ class Events(Data):
 class NewerEvents(Events):
     """The rules of `events.k8s.io/v1`, which cannot set the fields of the old form."""
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check an event. Causes name the fields of the old form, as in Kubernetes."""
         super().check(stored_event(item), causes)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new event."""
         self.check(item, causes)
         _check_series(item, causes)
@@ -68,7 +68,7 @@ class NewerEvents(Events):
             if item.get(NEWER_NAMES[name]):
                 causes.invalid(name, "", "needs to be unset")
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that only the series has changed."""
         if item.get("series") != before.get("series"):
             _check_series(item, causes)
@@ -78,7 +78,7 @@ class NewerEvents(Events):
                 causes.invalid(name, item.get(name), IMMUTABLE)
 
 
-def _check_series(item: Object, causes: Causes) -> None:
+def _check_series(item: Object, causes: FieldErrors) -> None:
     series = item.get("series")
     if series is not None:
         if series.get("count", 0) < 2:  # noqa: PLR2004 - a series has several events

@@ -14,8 +14,8 @@ from decube.parts.orchestrator.registry.strategies.core.requirements import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _TYPES: Final = ("Pod", "Container", "PersistentVolumeClaim")
 _AMOUNTS: Final = ("max", "min", "default", "defaultRequest", "maxLimitRequestRatio")
@@ -52,7 +52,7 @@ class LimitRanges(Data):
             for name in _AMOUNTS:
                 round_amounts(limit.get(name))
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check all limits."""
         types: set[str] = set()
         for number, limit in enumerate(item["spec"]["limits"] or ()):
@@ -68,7 +68,7 @@ class LimitRanges(Data):
             _check_limit(limit, field, causes)
 
 
-def _check_limit(limit: Object, at: str, causes: Causes) -> None:
+def _check_limit(limit: Object, at: str, causes: FieldErrors) -> None:
     kind = limit["type"]
     check_name = check_container_resource if kind in _TYPES[:2] else check_resource_name
     for name in _AMOUNTS:

@@ -9,14 +9,16 @@ from decube.parts.orchestrator.registry.strategies.core.values import check_rela
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PROPAGATIONS: Final = frozenset({"Bidirectional", "HostToContainer", "None"})
 _READ_ONLY: Final = frozenset({"Disabled", "Enabled", "IfPossible"})
 
 
-def check_mounts(container: Object, volumes: Mapping[str, Object], at: str, causes: Causes) -> None:
+def check_mounts(
+    container: Object, volumes: Mapping[str, Object], at: str, causes: FieldErrors
+) -> None:
     """Check where a container has the valid volumes of its pod."""
     mounts, devices = container.get("volumeMounts", ()), container.get("volumeDevices", ())
     paths: set[str] = set()
@@ -42,14 +44,16 @@ def check_mounts(container: Object, volumes: Mapping[str, Object], at: str, caus
         _check_devices(container, volumes, f"{at}.volumeDevices", causes)
 
 
-def _check_reference(name: str, volumes: Mapping[str, Object], field: str, causes: Causes) -> None:
+def _check_reference(
+    name: str, volumes: Mapping[str, Object], field: str, causes: FieldErrors
+) -> None:
     if not name:
         causes.required(field)
     if name not in volumes:
         causes.not_found(field, name)
 
 
-def _check_part(mount: Object, field: str, at: str, causes: Causes) -> None:
+def _check_part(mount: Object, field: str, at: str, causes: FieldErrors) -> None:
     """Check which part of a volume is mounted."""
     if mount.get("subPath"):
         check_relative_path(mount["subPath"], f"{at}.subPath", causes)
@@ -60,7 +64,7 @@ def _check_part(mount: Object, field: str, at: str, causes: Causes) -> None:
         check_relative_path(expression, f"{at}.subPathExpr", causes)
 
 
-def _check_propagation(mount: Object, container: Object, at: str, causes: Causes) -> None:
+def _check_propagation(mount: Object, container: Object, at: str, causes: FieldErrors) -> None:
     """Check what other mounts below a volume do."""
     propagation = mount.get("mountPropagation")
     if propagation is not None:
@@ -83,7 +87,7 @@ def _check_propagation(mount: Object, container: Object, at: str, causes: Causes
 
 
 def _check_devices(
-    container: Object, volumes: Mapping[str, Object], at: str, causes: Causes
+    container: Object, volumes: Mapping[str, Object], at: str, causes: FieldErrors
 ) -> None:
     mounts = container.get("volumeMounts", ())
     mounted = {mount["name"] for mount in mounts}

@@ -9,8 +9,8 @@ from decube.parts.orchestrator.registry.strategies.base import keep
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 NAME_LABEL: Final = "kubernetes.io/metadata.name"
 _FINALIZER: Final = "kubernetes"
@@ -48,7 +48,7 @@ class Namespaces(CoreRules):
         else:
             self.prepare_update(item, before)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the finalizers."""
         for name in item["spec"].get("finalizers", ()):
             if fault := formats.qualified_name(name):
@@ -57,7 +57,7 @@ class Namespaces(CoreRules):
                 text = "name is neither a standard finalizer name nor is it fully qualified"
                 causes.invalid("spec.finalizers", name, text)
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the phase says whether the namespace is being deleted."""
         is_deleted = bool(before["metadata"].get("deletionTimestamp"))
         wanted = "Terminating" if is_deleted else "Active"

@@ -8,8 +8,8 @@ from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.core.values import check_form, check_ip
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _POLICIES: Final = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
 _SERVERS_MAX: Final = 3
@@ -26,7 +26,7 @@ _search_path: Final = formats.Form(
 )
 
 
-def check_networking(spec: Object, at: str, causes: Causes) -> None:
+def check_networking(spec: Object, at: str, causes: FieldErrors) -> None:
     """Check what a pod's spec says about its network."""
     if spec.get("hostNetwork"):
         _check_host_ports(spec, f"{at}.containers", causes)
@@ -45,7 +45,7 @@ def check_networking(spec: Object, at: str, causes: Causes) -> None:
             check_form(name, formats.subdomain, f"{field}.hostnames[{place}]", causes)
 
 
-def _check_host_ports(spec: Object, at: str, causes: Causes) -> None:
+def _check_host_ports(spec: Object, at: str, causes: FieldErrors) -> None:
     """Check that ports are the same in the container and on the node, whose network both use."""
     for place, container in enumerate(spec.get("containers") or ()):
         for number, port in enumerate(container.get("ports", ())):
@@ -54,7 +54,7 @@ def _check_host_ports(spec: Object, at: str, causes: Causes) -> None:
                 causes.invalid(f"{at}[{place}].ports[{number}].hostPort", port["hostPort"], text)
 
 
-def _check_dns(spec: Object, at: str, causes: Causes) -> None:
+def _check_dns(spec: Object, at: str, causes: FieldErrors) -> None:
     config = spec.get("dnsConfig")
     if config is None:
         if spec["dnsPolicy"] == "None":
@@ -76,7 +76,7 @@ def _check_dns(spec: Object, at: str, causes: Causes) -> None:
             causes.required(f"{at}.options[{number}]", "must not be empty")
 
 
-def _check_searches(searches: list[str], at: str, causes: Causes) -> None:
+def _check_searches(searches: list[str], at: str, causes: FieldErrors) -> None:
     """Check the domains in which short names are looked up."""
     if len(searches) > _SEARCHES_MAX:
         causes.invalid(at, searches, f"must not have more than {_SEARCHES_MAX} search paths")
@@ -91,7 +91,7 @@ def _check_searches(searches: list[str], at: str, causes: Causes) -> None:
             check_form(search.removesuffix("."), _search_path, f"{at}[{number}]", causes)
 
 
-def _check_override(spec: Object, field: str, causes: Causes) -> None:
+def _check_override(spec: Object, field: str, causes: FieldErrors) -> None:
     name = spec["hostnameOverride"]
     if spec.get("setHostnameAsFQDN"):
         causes.forbidden(field, "may not be specified when setHostnameAsFQDN is true")

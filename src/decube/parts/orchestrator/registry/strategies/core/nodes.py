@@ -14,8 +14,8 @@ from decube.parts.orchestrator.registry.strategies.core.taints import check_tain
 from decube.parts.orchestrator.registry.strategies.core.values import check_cidr
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _AMOUNTS: Final = ("capacity", "allocatable")
 _FIXED_RANGE: Final = 'node updates may not change podCIDR except from "" to valid'
@@ -39,7 +39,7 @@ class Nodes(CoreRules):
     def prepare_create(self, item: Object) -> None:
         """Keep the status."""
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a node."""
         # Kubernetes names this wrong place.
         check_taints(item["spec"].get("taints", []), "metadata.taints", causes)
@@ -47,7 +47,7 @@ class Nodes(CoreRules):
         for number, text in enumerate(item["spec"].get("podCIDRs", ())):
             check_cidr(text, f"spec.podCIDRs[{number}]", causes)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check what stays once it is set."""
         now, old = item["spec"], before["spec"]
         if old.get("podCIDRs") and now.get("podCIDRs") != old["podCIDRs"]:
@@ -57,7 +57,7 @@ class Nodes(CoreRules):
             change = "modified" if now.get("providerID") else "cleared"
             causes.invalid("spec.providerID", None, f"field cannot be {change} once set")
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:  # noqa: ARG002
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
         """Check the resources and addresses."""
         _check_amounts(item["status"], causes)
         addresses = item["status"].get("addresses", [])
@@ -67,7 +67,7 @@ class Nodes(CoreRules):
                 causes.duplicate(f"status.addresses[{number}]", addresses[number])
 
 
-def _check_amounts(status: Object, causes: Causes) -> None:
+def _check_amounts(status: Object, causes: FieldErrors) -> None:
     for title in _AMOUNTS:
         for name, text in status.get(title, {}).items():
             check_amount(name, text, f"status.{title}.{name}", causes)

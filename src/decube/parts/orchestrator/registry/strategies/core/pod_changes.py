@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _RULE: Final = (
     "pod updates may not change fields other than `spec.containers[*].image`,"
@@ -17,7 +17,7 @@ _RULE: Final = (
 _FREE: Final = ("activeDeadlineSeconds", "tolerations", "schedulingGates")
 
 
-def check_pod_change(item: Object, before: Object, causes: Causes) -> None:
+def check_pod_change(item: Object, before: Object, causes: FieldErrors) -> None:
     """Check a change of a pod."""
     now, old = item["spec"], before["spec"]
     for title in ("containers", "initContainers"):
@@ -51,7 +51,7 @@ def _fixed(spec: Object, *, is_gated: bool) -> Object:
     return found
 
 
-def _check_deadline(now: Object, old: Object, causes: Causes) -> None:
+def _check_deadline(now: Object, old: Object, causes: FieldErrors) -> None:
     name, field = "activeDeadlineSeconds", "spec.activeDeadlineSeconds"
     if name not in old:
         return
@@ -61,7 +61,7 @@ def _check_deadline(now: Object, old: Object, causes: Causes) -> None:
         causes.invalid(field, now[name], "must be less than or equal to previous value")
 
 
-def _check_tolerations(now: Object, old: Object, causes: Causes) -> None:
+def _check_tolerations(now: Object, old: Object, causes: FieldErrors) -> None:
     def without_time(spec: Object) -> set[frozenset[tuple[str, str]]]:
         return {
             frozenset(field for field in toleration.items() if field[0] != "tolerationSeconds")
@@ -73,7 +73,7 @@ def _check_tolerations(now: Object, old: Object, causes: Causes) -> None:
         causes.forbidden("spec.tolerations", text)
 
 
-def _check_narrowing(now: Object, old: Object, causes: Causes) -> None:
+def _check_narrowing(now: Object, old: Object, causes: FieldErrors) -> None:
     """Check that a pod that is not scheduled yet only gets more conditions for its node."""
     selector = now.get("nodeSelector", {})
     if any(selector.get(key) != value for key, value in old.get("nodeSelector", {}).items()):

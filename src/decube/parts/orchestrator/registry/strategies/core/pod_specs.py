@@ -29,8 +29,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import check_form
 from decube.parts.orchestrator.registry.strategies.core.volumes import check_volumes, default_volume
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 RESTART_POLICIES: Final = ("Always", "OnFailure", "Never")
 _PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
@@ -64,7 +64,7 @@ def default_pod_spec(spec: Object) -> None:
         round_amounts(spec.get("resources", {}).get(name))
 
 
-def check_template(template: Object, field: str, causes: Causes) -> None:
+def check_template(template: Object, field: str, causes: FieldErrors) -> None:
     """Check the template of a pod, such as `spec.template` of a Deployment."""
     metadata = template.get("metadata", {})
     check_labels(metadata.get("labels"), f"{field}.labels", causes)
@@ -77,7 +77,7 @@ def check_template(template: Object, field: str, causes: Causes) -> None:
         causes.forbidden(f"{field}.spec.ephemeralContainers", text)
 
 
-def check_pod_spec(spec: Object, field: str, causes: Causes) -> None:
+def check_pod_spec(spec: Object, field: str, causes: FieldErrors) -> None:
     """Check a pod's spec that has its defaults, also one in a template."""
     volumes = check_volumes(spec.get("volumes", []), f"{field}.volumes", causes)
     claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
@@ -106,7 +106,7 @@ def check_pod_spec(spec: Object, field: str, causes: Causes) -> None:
             causes.unsupported(f"{field}.os", spec["os"]["name"], _SYSTEMS)
 
 
-def _check_placement(spec: Object, field: str, causes: Causes) -> None:
+def _check_placement(spec: Object, field: str, causes: FieldErrors) -> None:
     """Check what the scheduler reads."""
     check_labels(spec.get("nodeSelector"), f"{field}.nodeSelector", causes)
     if affinity := spec.get("affinity"):

@@ -27,8 +27,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import check_ip
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _FINISHED: Final = ("Failed", "Succeeded")
 
@@ -96,7 +96,7 @@ class Pods(CoreRules):
             if name in old:
                 status.setdefault(name, old[name])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a pod."""
         spec = item["spec"]
         check_pod_spec(spec, "spec", causes)
@@ -110,7 +110,7 @@ class Pods(CoreRules):
                     text = "must not have leading or trailing whitespace"
                     causes.invalid(f"spec.{title}[{number}].image", image, text)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check what only a running pod can have."""
         self.check(item, causes)
         if item["spec"].get("ephemeralContainers"):
@@ -121,7 +121,7 @@ class Pods(CoreRules):
             text = "cannot be set until all schedulingGates have been cleared"
             causes.forbidden("spec.nodeName", text)
 
-    def check_update(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a change. A record of the flat API stays one."""
         if not is_record(before):
             self.check(item, causes)
@@ -129,7 +129,7 @@ class Pods(CoreRules):
         elif item["spec"] != before["spec"]:
             causes.forbidden("spec", "a pod without containers cannot get other fields")
 
-    def check_part(self, item: Object, before: Object, part: str, causes: Causes) -> None:
+    def check_part(self, item: Object, before: Object, part: str, causes: FieldErrors) -> None:
         """Check a change. Running pods can get ephemeral containers, for `kubectl debug`."""
         if part == EPHEMERAL and not is_record(before):
             self.check(item, causes)
@@ -139,7 +139,7 @@ class Pods(CoreRules):
         else:
             self.check_update(item, before, causes)
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check the addresses, and that the class that was computed at creation stays."""
         if is_record(before) and item["status"].get("podIPs"):
             # Services and network policies would use them.

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Rules
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 SYSTEM_VALUES: Final = {
     "system-node-critical": 2_000_001_000,
@@ -21,14 +21,14 @@ _VALUE_MAX: Final = 1_000_000_000
 _POLICIES: Final = frozenset({"Never", "PreemptLowerPriority"})
 
 
-class PriorityClasses(Rules):
+class PriorityClasses(Strategy):
     """The rules of PriorityClasses."""
 
     def default(self, item: Object) -> None:
         """Let pods of the class preempt others."""
         item.setdefault("preemptionPolicy", "PreemptLowerPriority")
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check that no other class is above those of the system."""
         name, value = item["metadata"].get("name", ""), item["value"]
         if name.startswith(_RESERVED):
@@ -41,7 +41,7 @@ class PriorityClasses(Rules):
         if item["preemptionPolicy"] not in _POLICIES:
             causes.unsupported("preemptionPolicy", item["preemptionPolicy"], _POLICIES)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the priority stays."""
         if item["value"] != before["value"]:
             causes.forbidden("value", "may not be changed in an update.")

@@ -14,8 +14,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 PROBES: Final = ("livenessProbe", "readinessProbe", "startupProbe")
 HOOKS: Final = ("postStart", "preStop")
@@ -49,7 +49,7 @@ def _default_http(handler: Object) -> None:
         handler["httpGet"].setdefault("scheme", "HTTP")
 
 
-def check_probes(container: Object, grace_s: int | None, at: str, causes: Causes) -> None:
+def check_probes(container: Object, grace_s: int | None, at: str, causes: FieldErrors) -> None:
     """Check the hooks and probes of a container that runs as long as its pod."""
     hooks = container.get("lifecycle", {})
     for name in HOOKS:
@@ -60,7 +60,7 @@ def check_probes(container: Object, grace_s: int | None, at: str, causes: Causes
             _check_probe(container[name], name, f"{at}.{name}", causes)
 
 
-def _check_probe(probe: Object, name: str, at: str, causes: Causes) -> None:
+def _check_probe(probe: Object, name: str, at: str, causes: FieldErrors) -> None:
     _check_handler(probe, None, at, causes)
     check_not_negative(probe, ("initialDelaySeconds", *_DEFAULTS), at, causes)
     grace_s = probe.get("terminationGracePeriodSeconds")
@@ -74,7 +74,7 @@ def _check_probe(probe: Object, name: str, at: str, causes: Causes) -> None:
         causes.invalid(f"{at}.successThreshold", probe["successThreshold"], "must be 1")
 
 
-def _check_handler(handler: Object, grace_s: int | None, at: str, causes: Causes) -> None:
+def _check_handler(handler: Object, grace_s: int | None, at: str, causes: FieldErrors) -> None:
     """Check that there is one action, and that."""
     found = [name for name in _ACTIONS if name in handler]
     if not found:
@@ -85,12 +85,12 @@ def _check_handler(handler: Object, grace_s: int | None, at: str, causes: Causes
     _ACTIONS[found[0]](handler[found[0]], grace_s, f"{at}.{found[0]}", causes)
 
 
-def _check_exec(action: Object, _: int | None, at: str, causes: Causes) -> None:
+def _check_exec(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
     if not action.get("command"):
         causes.required(f"{at}.command")
 
 
-def _check_http(action: Object, _: int | None, at: str, causes: Causes) -> None:
+def _check_http(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
     check_port_reference(action["port"], f"{at}.port", causes)
     if action["scheme"] not in _SCHEMES:
         causes.unsupported(f"{at}.scheme", action["scheme"], _SCHEMES)
@@ -101,21 +101,21 @@ def _check_http(action: Object, _: int | None, at: str, causes: Causes) -> None:
             causes.invalid(f"{at}.httpHeaders", header["name"], f"{text} {example}")
 
 
-def _check_tcp(action: Object, _: int | None, at: str, causes: Causes) -> None:
+def _check_tcp(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
     check_port_reference(action["port"], f"{at}.port", causes)
 
 
-def _check_grpc(action: Object, _: int | None, at: str, causes: Causes) -> None:
+def _check_grpc(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
     check_port(action["port"], f"{at}.port", causes)
 
 
-def _check_sleep(action: Object, grace_s: int | None, at: str, causes: Causes) -> None:
+def _check_sleep(action: Object, grace_s: int | None, at: str, causes: FieldErrors) -> None:
     if grace_s is not None and not 0 <= action["seconds"] <= grace_s:
         text = f"must be non-negative and less than terminationGracePeriodSeconds ({grace_s})"
         causes.invalid(at, action["seconds"], text)
 
 
-_ACTIONS: Final[dict[str, Callable[[dict[str, Any], int | None, str, Causes], None]]] = {
+_ACTIONS: Final[dict[str, Callable[[dict[str, Any], int | None, str, FieldErrors], None]]] = {
     "exec": _check_exec,
     "httpGet": _check_http,
     "tcpSocket": _check_tcp,

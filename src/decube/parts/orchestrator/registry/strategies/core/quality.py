@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _COUNTED: Final = ("cpu", "memory")
 

@@ -14,8 +14,8 @@ from decube.parts.orchestrator.registry.strategies.core.requirements import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _OF_PODS: Final = frozenset(
     {"pods", "cpu", "memory"}
@@ -43,7 +43,7 @@ class ResourceQuotas(CoreRules):
         for amounts in (item["spec"].get("hard"), *item["status"].values()):
             round_amounts(amounts)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a quota."""
         spec = item["spec"]
         hard = spec.get("hard", {})
@@ -61,19 +61,19 @@ class ResourceQuotas(CoreRules):
                 _check_scope(condition["scopeName"], hard, field, spec["scopeSelector"], causes)
             _check_condition(condition, field, causes)
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:  # noqa: ARG002
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
         """Check what is used."""
         for name in ("hard", "used"):
             _check_amounts(item["status"].get(name, {}), f"status.{name}", causes)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a quota counts the same pods."""
         now, old = (one["spec"].get("scopes", []) for one in (item, before))
         if set(now) != set(old):
             causes.invalid("spec.scopes", now, IMMUTABLE)
 
 
-def _check_amounts(amounts: dict[str, str], at: str, causes: Causes) -> None:
+def _check_amounts(amounts: dict[str, str], at: str, causes: FieldErrors) -> None:
     for name, text in amounts.items():
         field = f"{at}[{name}]"
         check_resource_name(name, field, causes)
@@ -87,7 +87,7 @@ def _is_limited(name: str) -> bool:
 
 
 def _check_scope(
-    scope: str, hard: dict[str, str], field: str, shown: object, causes: Causes
+    scope: str, hard: dict[str, str], field: str, shown: object, causes: FieldErrors
 ) -> None:
     if scope not in _SCOPES:
         causes.invalid(field, shown, "unsupported scope")
@@ -95,7 +95,7 @@ def _check_scope(
         causes.invalid(field, shown, "unsupported scope applied to resource")
 
 
-def _check_condition(condition: Object, at: str, causes: Causes) -> None:
+def _check_condition(condition: Object, at: str, causes: FieldErrors) -> None:
     scope, operator = condition["scopeName"], condition["operator"]
     values = condition.get("values", [])
     if scope not in _SCOPES:

@@ -13,8 +13,8 @@ from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
 from decube.parts.orchestrator.registry.strategies.core.values import check_not_negative
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 _PARTS: Final = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
@@ -29,7 +29,7 @@ class PodTemplates(Data):
         """Set the defaults of the pod."""
         default_pod_spec(item["template"]["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the template."""
         check_template(item["template"], "template", causes)
 
@@ -49,7 +49,7 @@ class ReplicationControllers(CoreRules):
                 item["metadata"]["labels"] = item["metadata"].get("labels") or dict(labels)
             default_pod_spec(template["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a controller."""
         spec, field = item["spec"], "spec.template"
         template, selector = spec.get("template"), spec.get("selector", {})
@@ -66,7 +66,7 @@ class ReplicationControllers(CoreRules):
         check_template(template, field, causes)
         _check_running(template["spec"], f"{field}.spec", causes)
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:  # noqa: ARG002
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
         """Check that no part of the pods is greater than their number."""
         status = item["status"]
         check_not_negative(status, ("replicas", *_PARTS), "status", causes)
@@ -80,7 +80,7 @@ class ReplicationControllers(CoreRules):
             causes.invalid("status.availableReplicas", available, text)
 
 
-def _check_running(spec: Object, at: str, causes: Causes) -> None:
+def _check_running(spec: Object, at: str, causes: FieldErrors) -> None:
     """Check that pods run until they are deleted."""
     if spec["restartPolicy"] != "Always":
         causes.unsupported(f"{at}.restartPolicy", spec["restartPolicy"], ("Always",))

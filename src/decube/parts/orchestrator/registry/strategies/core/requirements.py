@@ -11,8 +11,8 @@ from decube.parts.orchestrator.registry import formats
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _MILLI: Final = 10**6
 _HUGE_PAGES: Final = "hugepages-"
@@ -67,7 +67,7 @@ def _is_divisible(name: str) -> bool:
     return is_native(name) and not name.startswith(_HUGE_PAGES)
 
 
-def check_resource_name(name: str, field: str, causes: Causes) -> bool:
+def check_resource_name(name: str, field: str, causes: FieldErrors) -> bool:
     """Check the name of a resource of any kind; return whether it is valid."""
     if fault := formats.qualified_name(name):
         causes.invalid(field, name, fault)
@@ -82,14 +82,14 @@ def check_resource_name(name: str, field: str, causes: Causes) -> bool:
     return False
 
 
-def check_pod_resource(name: str, field: str, causes: Causes) -> None:
+def check_pod_resource(name: str, field: str, causes: FieldErrors) -> None:
     """Check the name of a resource that a pod can have as a whole."""
     is_valid = check_resource_name(name, field, causes)
     if is_valid and name not in _COMPUTE and not name.startswith(_HUGE_PAGES):
         causes.unsupported(field, name, (*sorted(_COMPUTE)[:1], _HUGE_PAGES, "memory"))
 
 
-def check_container_resource(name: str, field: str, causes: Causes) -> None:
+def check_container_resource(name: str, field: str, causes: FieldErrors) -> None:
     """Check the name of a resource that a container can have."""
     check_resource_name(name, field, causes)
     if "/" not in name:
@@ -99,7 +99,7 @@ def check_container_resource(name: str, field: str, causes: Causes) -> None:
         causes.invalid(field, name, "doesn't follow extended resource name standard")
 
 
-def check_amount(name: str, text: str, field: str, causes: Causes) -> None:
+def check_amount(name: str, text: str, field: str, causes: FieldErrors) -> None:
     """Check an amount of a resource."""
     found = parse_quantity(text)
     if found.nano < 0:
@@ -111,8 +111,8 @@ def check_amount(name: str, text: str, field: str, causes: Causes) -> None:
 def check_requirements(
     resources: Object,
     at: str,
-    causes: Causes,
-    check_name: Callable[[str, str, Causes], object] = check_container_resource,
+    causes: FieldErrors,
+    check_name: Callable[[str, str, FieldErrors], object] = check_container_resource,
 ) -> None:
     """Check the requests and limits of a container."""
     limits, requests = resources.get("limits", {}), resources.get("requests", {})
@@ -130,7 +130,7 @@ def check_requirements(
         causes.forbidden(at, "HugePages require cpu or memory")
 
 
-def _check_request(name: str, text: str, limit: str | None, at: str, causes: Causes) -> None:
+def _check_request(name: str, text: str, limit: str | None, at: str, causes: FieldErrors) -> None:
     """Compare a request with its limit."""
     if limit is None:
         if not _is_divisible(name):
@@ -144,7 +144,7 @@ def _check_request(name: str, text: str, limit: str | None, at: str, causes: Cau
         causes.invalid(f"{at}.requests", text, fault)
 
 
-def _check_huge_pages(name: str, text: str, field: str, causes: Causes) -> None:
+def _check_huge_pages(name: str, text: str, field: str, causes: FieldErrors) -> None:
     try:
         size = parse_quantity(name.removeprefix(_HUGE_PAGES)).value
     except ValueError:

@@ -13,8 +13,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PROFILES: Final = ("Localhost", "RuntimeDefault", "Unconfined")
 _PROC_MOUNTS: Final = ("Default", "Unmasked")
@@ -29,7 +29,7 @@ _NETWORK_SYSCTLS: Final = ("net.", "net/")
 _IPC_SYSCTLS: Final = re.compile(r"(kernel[./](shm|msg|sem)|fs[./]mqueue[./]).*")
 
 
-def check_pod_security(spec: Object, at: str, causes: Causes) -> None:
+def check_pod_security(spec: Object, at: str, causes: FieldErrors) -> None:
     """Check the security context of a pod."""
     context, field = spec.get("securityContext", {}), f"{at}.securityContext"
     check_ids(context, ("fsGroup", "runAsUser", "runAsGroup"), field, causes)
@@ -54,7 +54,7 @@ def check_pod_security(spec: Object, at: str, causes: Causes) -> None:
 
 
 def check_container_security(
-    context: Object, field: str, causes: Causes, *, has_host_users: bool
+    context: Object, field: str, causes: FieldErrors, *, has_host_users: bool
 ) -> None:
     """Check the security context of a container."""
     check_ids(context, ("runAsUser", "runAsGroup"), field, causes)
@@ -73,7 +73,7 @@ def check_container_security(
     _check_profiles(context, field, causes)
 
 
-def _check_profiles(context: Object, at: str, causes: Causes) -> None:
+def _check_profiles(context: Object, at: str, causes: FieldErrors) -> None:
     """Check the filters of system calls and of AppArmor."""
     for name, title in (("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")):
         if name not in context:
@@ -94,7 +94,7 @@ def _check_profiles(context: Object, at: str, causes: Causes) -> None:
             causes.invalid(field, value, f"can only be set when {title} type is Localhost")
 
 
-def _check_sysctls(context: Object, spec: Object, at: str, causes: Causes) -> None:
+def _check_sysctls(context: Object, spec: Object, at: str, causes: FieldErrors) -> None:
     """Check settings of the kernel, which must not be those of the host."""
     names: set[str] = set()
     for number, setting in enumerate(context.get("sysctls", ())):

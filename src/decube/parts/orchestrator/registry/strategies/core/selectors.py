@@ -9,15 +9,15 @@ from decube.parts.orchestrator.registry.metadata import check_labels
 from decube.parts.orchestrator.registry.strategies.core.values import check_form
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _WITH_VALUES: Final = ("In", "NotIn")
 _WITHOUT_VALUES: Final = ("Exists", "DoesNotExist")
 _COMPARISONS: Final = ("Gt", "Lt")
 
 
-def check_selector(selector: Object | None, field: str, causes: Causes) -> None:
+def check_selector(selector: Object | None, field: str, causes: FieldErrors) -> None:
     """Check a label selector, with `matchLabels` and `matchExpressions`."""
     if not selector:
         return
@@ -29,7 +29,7 @@ def check_selector(selector: Object | None, field: str, causes: Causes) -> None:
 def check_requirement(
     requirement: dict[str, Any],
     field: str,
-    causes: Causes,
+    causes: FieldErrors,
     *,
     is_of_nodes: bool = False,
     has_free_values: bool = False,

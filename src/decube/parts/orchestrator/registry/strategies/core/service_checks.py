@@ -19,8 +19,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _TYPES: Final = frozenset({"ClusterIP", "NodePort", "LoadBalancer", "ExternalName"})
 _AFFINITIES: Final = frozenset({"ClientIP", "None"})
@@ -42,7 +42,7 @@ def is_external(spec: Object) -> bool:
     return has_addresses or spec["type"] in ("NodePort", "LoadBalancer")
 
 
-def check_service(item: Object, causes: Causes) -> None:
+def check_service(item: Object, causes: FieldErrors) -> None:
     """Check a Service that has its defaults."""
     spec, before = item["spec"], len(causes)
     if spec["type"] != "ExternalName":
@@ -71,7 +71,7 @@ def check_service(item: Object, causes: Causes) -> None:
     _check_traffic(spec, causes)
 
 
-def _check_external_name(spec: Object, causes: Causes) -> None:
+def _check_external_name(spec: Object, causes: FieldErrors) -> None:
     for name in ("clusterIPs", "ipFamilies", "ipFamilyPolicy"):
         if spec.get(name):
             causes.forbidden(f"spec.{name}", "may not be set for ExternalName services")
@@ -81,7 +81,7 @@ def _check_external_name(spec: Object, causes: Causes) -> None:
         causes.required("spec.externalName")
 
 
-def _check_addresses(spec: Object, causes: Causes) -> None:
+def _check_addresses(spec: Object, causes: FieldErrors) -> None:
     """Check the addresses inside of the cluster, and their kinds."""
     before = len(causes)
     addresses, first = spec.get("clusterIPs", []), spec.get("clusterIP", "")
@@ -105,7 +105,7 @@ def _check_addresses(spec: Object, causes: Causes) -> None:
         _check_families(spec, causes)
 
 
-def _check_families(spec: Object, causes: Causes) -> None:
+def _check_families(spec: Object, causes: FieldErrors) -> None:
     """Check that a Service does not need other addresses than those of IPv4."""
     if spec["ipFamilyPolicy"] == "RequireDualStack":
         text = "this cluster is not configured for dual-stack services"
@@ -116,7 +116,7 @@ def _check_families(spec: Object, causes: Causes) -> None:
             causes.invalid(field, family, "not configured on this cluster")
 
 
-def _check_ports(spec: Object, causes: Causes) -> None:
+def _check_ports(spec: Object, causes: FieldErrors) -> None:
     ports = spec.get("ports", [])
     names: set[str] = set()
     numbers: set[tuple[str, int]] = set()
@@ -139,7 +139,7 @@ def _check_ports(spec: Object, causes: Causes) -> None:
         node_ports.add((port["protocol"], port["nodePort"]))
 
 
-def _check_port(port: Object, at: str, names: set[str], causes: Causes) -> None:
+def _check_port(port: Object, at: str, names: set[str], causes: FieldErrors) -> None:
     if name := port.get("name"):
         check_form(name, formats.dns_label, f"{at}.name", causes)
         if name in names:
@@ -152,7 +152,7 @@ def _check_port(port: Object, at: str, names: set[str], causes: Causes) -> None:
         check_form(port["appProtocol"], formats.qualified_name, f"{at}.appProtocol", causes)
 
 
-def _check_affinity(spec: Object, causes: Causes) -> None:
+def _check_affinity(spec: Object, causes: FieldErrors) -> None:
     check_choice(spec["sessionAffinity"], _AFFINITIES, "spec.sessionAffinity", causes)
     if spec["sessionAffinity"] == "ClientIP":
         duration_s = spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"]
@@ -162,7 +162,7 @@ def _check_affinity(spec: Object, causes: Causes) -> None:
             causes.invalid(field, duration_s, text)
 
 
-def _check_load_balancer(spec: Object, causes: Causes) -> None:
+def _check_load_balancer(spec: Object, causes: FieldErrors) -> None:
     for name, title in _OF_LOAD_BALANCERS.items():
         if name in spec and spec["type"] != "LoadBalancer":
             causes.forbidden(f"spec.{title}", "may only be used when `type` is 'LoadBalancer'")
@@ -173,7 +173,7 @@ def _check_load_balancer(spec: Object, causes: Causes) -> None:
         check_form(name, formats.qualified_name, "spec.loadBalancerClass", causes)
 
 
-def _check_traffic(spec: Object, causes: Causes) -> None:
+def _check_traffic(spec: Object, causes: FieldErrors) -> None:
     """Check which endpoints get traffic."""
     policy, field = spec.get("externalTrafficPolicy"), "spec.externalTrafficPolicy"
     if policy and not is_external(spec):
@@ -194,7 +194,7 @@ def _check_traffic(spec: Object, causes: Causes) -> None:
         causes.unsupported("spec.trafficDistribution", distribution, _DISTRIBUTIONS)
 
 
-def check_service_change(now: Object, old: Object, causes: Causes) -> None:
+def check_service_change(now: Object, old: Object, causes: FieldErrors) -> None:
     """Check that a Service keeps its address, and the class of its load balancer."""
     if now["type"] == old["type"] == "LoadBalancer":
         value = now.get("loadBalancerClass")

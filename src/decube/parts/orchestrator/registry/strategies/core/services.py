@@ -15,8 +15,8 @@ from decube.parts.orchestrator.registry.strategies.core.service_checks import (
 from decube.parts.orchestrator.registry.strategies.core.values import check_ip
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _AFFINITY_S: Final = 10800
 _WITH_NODE_PORTS: Final = ("NodePort", "LoadBalancer")
@@ -69,11 +69,11 @@ class Services(CoreRules):
             item["status"] = {"loadBalancer": {}}
         _complete_addresses(now)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a Service."""
         check_service(item, causes)
 
-    def check_status(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check the addresses of the load balancer."""
         ingresses = item["status"]["loadBalancer"].get("ingress", ())
         if ingresses and before["spec"]["type"] != "LoadBalancer":
@@ -84,7 +84,7 @@ class Services(CoreRules):
             if ingress.get("ip"):
                 check_ip(ingress["ip"], f"status.loadBalancer.ingress[{number}].ip", causes)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that addresses stay."""
         check_service_change(item["spec"], before["spec"], causes)
 

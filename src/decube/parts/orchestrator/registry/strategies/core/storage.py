@@ -24,8 +24,8 @@ from decube.parts.orchestrator.registry.strategies.core.volume_sources import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _RECLAIM_POLICIES: Final = frozenset({"Delete", "Recycle", "Retain"})
 # In the order in which Kubernetes decides which of several sources is wrong.
@@ -61,7 +61,7 @@ class PersistentVolumes(CoreRules):
         if now.get("phase") == old.get("phase") and "lastPhaseTransitionTime" in old:
             now.setdefault("lastPhaseTransitionTime", old["lastPhaseTransitionTime"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check a volume."""
         spec = item["spec"]
         if not spec.get("accessModes"):
@@ -86,7 +86,7 @@ class PersistentVolumes(CoreRules):
         if spec["volumeMode"] not in VOLUME_MODES:
             causes.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a volume stays what it is."""
         now, old = item["spec"], before["spec"]
         if any(now.get(name) != old.get(name) for name in _SOURCES):
@@ -99,7 +99,7 @@ class PersistentVolumes(CoreRules):
             causes.invalid("nodeAffinity", now.get("nodeAffinity"), text)
 
 
-def _check_capacity(capacity: dict[str, str], causes: Causes) -> None:
+def _check_capacity(capacity: dict[str, str], causes: FieldErrors) -> None:
     if not capacity:
         causes.required("spec.capacity")
     if capacity.keys() != {"storage"}:
@@ -114,20 +114,20 @@ def _check_capacity(capacity: dict[str, str], causes: Causes) -> None:
             causes.invalid(f"spec.capacity[{name}]", text, "must be greater than zero")
 
 
-def _check_local(source: Object, at: str, causes: Causes) -> None:
+def _check_local(source: Object, at: str, causes: FieldErrors) -> None:
     if source["path"]:
         check_no_way_up(source["path"], f"{at}.path", causes)
     else:
         causes.required(f"{at}.path")
 
 
-def _check_csi(source: Object, at: str, causes: Causes) -> None:
+def _check_csi(source: Object, at: str, causes: FieldErrors) -> None:
     check_driver(source["driver"], f"{at}.driver", causes)
     if not source["volumeHandle"]:
         causes.required(f"{at}.volumeHandle")
 
 
-_CHECKS: Final[dict[str, Callable[[dict[str, Any], str, Causes], None]]] = {
+_CHECKS: Final[dict[str, Callable[[dict[str, Any], str, FieldErrors], None]]] = {
     "local": _check_local,
     "csi": _check_csi,
 }

@@ -25,9 +25,9 @@ from decube.parts.orchestrator.registry.strategies.core.storage import Persisten
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.registry.strategies.base import Rules
+    from decube.parts.orchestrator.registry.strategies.base import Strategy
 
-CORE_RULES: Final[Mapping[str, Rules]] = {
+CORE_RULES: Final[Mapping[str, Strategy]] = {
     "configmaps": ConfigMaps(),
     "endpoints": Endpoints(),
     "events": Events(),

@@ -4,20 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY
 from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.core.values import check_choice, check_form
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-NOT_READY: Final = "node.kubernetes.io/not-ready"
-UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 _OPERATORS: Final = ("Equal", "Exists")
 
 
-def check_tolerations(tolerations: list[Object], at: str, causes: Causes) -> None:
+def check_tolerations(tolerations: list[Object], at: str, causes: FieldErrors) -> None:
     """Check the tolerations of a pod."""
     for number, toleration in enumerate(tolerations):
         field, operator = f"{at}[{number}]", toleration.get("operator", "")
@@ -45,7 +44,7 @@ def check_tolerations(tolerations: list[Object], at: str, causes: Causes) -> Non
             causes.unsupported(f"{field}.effect", effect, EFFECTS)
 
 
-def check_taints(taints: list[Object], at: str, causes: Causes) -> None:
+def check_taints(taints: list[Object], at: str, causes: FieldErrors) -> None:
     """Check the taints of a node."""
     seen: set[tuple[str, str]] = set()
     for number, taint in enumerate(taints):
@@ -65,7 +64,7 @@ def keep_pods_away(sent: Object) -> Object:
     taints = spec.get("taints") or [] if isinstance(spec, dict) else None
     if not isinstance(taints, list) or _is_ready(sent.get("status")):
         return sent  # without a list it is refused
-    new = {"key": NOT_READY, "effect": "NoSchedule"}
+    new = {"key": TAINT_NOT_READY, "effect": "NoSchedule"}
     if any(isinstance(one, dict) and new.items() <= one.items() for one in taints):
         return sent
     return {**sent, "spec": {**spec, "taints": [*taints, new]}}

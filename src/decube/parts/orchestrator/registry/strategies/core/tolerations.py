@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.strategies.core.taints import NOT_READY, UNREACHABLE
+from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY, TAINT_UNREACHABLE
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _TOLERATED_S: Final = 300
 
@@ -22,7 +22,7 @@ def tolerate_short_failures(spec: Object) -> None:
             "effect": "NoExecute",
             "tolerationSeconds": _TOLERATED_S,
         }
-        for taint in (NOT_READY, UNREACHABLE)
+        for taint in (TAINT_NOT_READY, TAINT_UNREACHABLE)
         if not any(
             one.get("key", "") in ("", taint) and one.get("effect", "") in ("", "NoExecute")
             for one in tolerations

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-    from decube.parts.orchestrator.model.field_errors import Causes
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 PROTOCOLS: Final = {"SCTP": 132, "TCP": 6, "UDP": 17}
 """With their numbers in packets, and in the order of Kubernetes' messages."""
@@ -45,13 +45,15 @@ _PORT_NAME_RULES: Final = (
 )
 
 
-def check_form(value: str, form: Callable[[str], str], field: str, causes: Causes) -> None:
+def check_form(value: str, form: Callable[[str], str], field: str, causes: FieldErrors) -> None:
     """Check a text with a function of `formats`."""
     if fault := form(value):
         causes.invalid(field, value, fault)
 
 
-def check_name(value: str | None, form: Callable[[str], str], field: str, causes: Causes) -> None:
+def check_name(
+    value: str | None, form: Callable[[str], str], field: str, causes: FieldErrors
+) -> None:
     """Check a text that cannot be empty."""
     if value:
         check_form(value, form, field, causes)
@@ -60,7 +62,7 @@ def check_name(value: str | None, form: Callable[[str], str], field: str, causes
 
 
 def check_choice(
-    value: str | None, choices: Collection[str], field: str, causes: Causes, missing: str = ""
+    value: str | None, choices: Collection[str], field: str, causes: FieldErrors, missing: str = ""
 ) -> None:
     """Check that a value is one of the choices. `missing` says more if there is none."""
     if not value:
@@ -69,13 +71,13 @@ def check_choice(
         causes.unsupported(field, value, choices)
 
 
-def check_port(number: int, field: str, causes: Causes) -> None:
+def check_port(number: int, field: str, causes: FieldErrors) -> None:
     """Check the number of a port."""
     if not 1 <= number <= _PORT_MAX:
         causes.invalid(field, number, PORT_RANGE)
 
 
-def check_port_name(name: str, field: str, causes: Causes) -> None:
+def check_port_name(name: str, field: str, causes: FieldErrors) -> None:
     """Check the name of a container's port."""
     if len(name) > _PORT_NAME_MAX:
         causes.invalid(field, name, f"must be no more than {_PORT_NAME_MAX} bytes")
@@ -85,7 +87,7 @@ def check_port_name(name: str, field: str, causes: Causes) -> None:
             causes.invalid(field, name, fault)
 
 
-def check_port_reference(port: int | str, field: str, causes: Causes) -> None:
+def check_port_reference(port: int | str, field: str, causes: FieldErrors) -> None:
     """Check a port that is given as its number or name."""
     if isinstance(port, int):
         check_port(port, field, causes)
@@ -94,7 +96,7 @@ def check_port_reference(port: int | str, field: str, causes: Causes) -> None:
 
 
 def check_not_negative(
-    item: dict[str, Any], names: tuple[str, ...], at: str, causes: Causes
+    item: dict[str, Any], names: tuple[str, ...], at: str, causes: FieldErrors
 ) -> None:
     """Check numbers of an object."""
     for name in names:
@@ -102,20 +104,20 @@ def check_not_negative(
             causes.invalid(f"{at}.{name}", item[name], NOT_NEGATIVE)
 
 
-def check_ids(item: dict[str, Any], names: tuple[str, ...], at: str, causes: Causes) -> None:
+def check_ids(item: dict[str, Any], names: tuple[str, ...], at: str, causes: FieldErrors) -> None:
     """Check the ids of users and groups in an object."""
     for name in names:
         if name in item:
             check_id(item[name], f"{at}.{name}", causes)
 
 
-def check_id(number: int, field: str, causes: Causes) -> None:
+def check_id(number: int, field: str, causes: FieldErrors) -> None:
     """Check the id of a user or group."""
     if not 0 <= number <= _ID_MAX:
         causes.invalid(field, number, f"must be between 0 and {_ID_MAX}, inclusive")
 
 
-def check_mode(item: dict[str, Any], name: str, at: str, causes: Causes) -> None:
+def check_mode(item: dict[str, Any], name: str, at: str, causes: FieldErrors) -> None:
     """Check the permissions of files."""
     mode = item.get(name)
     if mode is not None and not 0 <= mode <= _MODE_MAX:
@@ -123,7 +125,7 @@ def check_mode(item: dict[str, Any], name: str, at: str, causes: Causes) -> None
         causes.invalid(f"{at}.{name}", mode, text)
 
 
-def check_ip(text: str, field: str, causes: Causes) -> None:
+def check_ip(text: str, field: str, causes: FieldErrors) -> None:
     """Check an IP address."""
     if fault := ip_fault(text):
         causes.invalid(field, text, fault)
@@ -149,7 +151,7 @@ def ip_fault(text: str) -> str:
     return ""
 
 
-def check_cidr(text: str, field: str, causes: Causes) -> None:
+def check_cidr(text: str, field: str, causes: FieldErrors) -> None:
     """Check a range of IP addresses."""
     address, _, length = text.partition("/")
     try:
@@ -162,21 +164,21 @@ def check_cidr(text: str, field: str, causes: Causes) -> None:
         causes.invalid(field, text, "must not have bits set beyond the prefix length")
 
 
-def check_relative_path(path: str, field: str, causes: Causes) -> None:
+def check_relative_path(path: str, field: str, causes: FieldErrors) -> None:
     """Check a path that has to stay in its directory."""
     if path.startswith("/"):
         causes.invalid(field, path, "must be a relative path")
     check_no_way_up(path, field, causes)
 
 
-def check_file_path(path: str, field: str, causes: Causes) -> None:
+def check_file_path(path: str, field: str, causes: FieldErrors) -> None:
     """Check the path of a file in a volume, where names with `..` at the start are reserved."""
     check_relative_path(path, field, causes)
     if path.startswith("..") and not path.startswith("../"):
         causes.invalid(field, path, "must not start with '..'")
 
 
-def check_no_way_up(path: str, field: str, causes: Causes) -> None:
+def check_no_way_up(path: str, field: str, causes: FieldErrors) -> None:
     """Check that a path does not contain the parent directory."""
     if ".." in path.split("/"):
         causes.invalid(field, path, "must not contain '..'")

@@ -10,10 +10,10 @@ from decube.parts.orchestrator.registry.strategies.core.values import check_form
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
-    Check = Callable[[dict[str, Any], str, Causes], None]
+    Check = Callable[[dict[str, Any], str, FieldErrors], None]
 
 _PATH_TYPES: Final = frozenset(
     {
@@ -74,7 +74,11 @@ def default_source(volume: Object) -> None:
 
 
 def check_source(
-    volume: Object, names: tuple[str, ...], at: str, causes: Causes, checks: Mapping[str, Check]
+    volume: Object,
+    names: tuple[str, ...],
+    at: str,
+    causes: FieldErrors,
+    checks: Mapping[str, Check],
 ) -> None:
     """Check that a volume has one of the named sources, and that. `checks` has special ones."""
     found = [name for name in names if name in volume]
@@ -93,7 +97,7 @@ def check_source(
         check(source, field, causes)
 
 
-def _check_host_path(source: Object, at: str, causes: Causes) -> None:
+def _check_host_path(source: Object, at: str, causes: FieldErrors) -> None:
     if not source["path"]:
         causes.required(f"{at}.path")
         return
@@ -102,7 +106,7 @@ def _check_host_path(source: Object, at: str, causes: Causes) -> None:
         causes.unsupported(f"{at}.type", source["type"], _PATH_TYPES)
 
 
-def _check_nfs(source: Object, at: str, causes: Causes) -> None:
+def _check_nfs(source: Object, at: str, causes: FieldErrors) -> None:
     for name in ("server", "path"):
         if not source[name]:
             causes.required(f"{at}.{name}")
@@ -110,7 +114,7 @@ def _check_nfs(source: Object, at: str, causes: Causes) -> None:
         causes.invalid(f"{at}.path", source["path"], "must be an absolute path")
 
 
-def check_driver(name: str, field: str, causes: Causes) -> None:
+def check_driver(name: str, field: str, causes: FieldErrors) -> None:
     """Check the name of a CSI driver."""
     if not name:
         causes.required(field)
@@ -120,7 +124,7 @@ def check_driver(name: str, field: str, causes: Causes) -> None:
         causes.invalid(field, name, fault)
 
 
-def _check_csi(source: Object, at: str, causes: Causes) -> None:
+def _check_csi(source: Object, at: str, causes: FieldErrors) -> None:
     check_driver(source["driver"], f"{at}.driver", causes)
     if "nodePublishSecretRef" in source:
         name = source["nodePublishSecretRef"].get("name", "")

@@ -31,8 +31,8 @@ from decube.parts.orchestrator.registry.strategies.core.volume_sources import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _FILE_MODE: Final = 0o644
 _WITH_MODE: Final = ("secret", "configMap", "downwardAPI", "projected")
@@ -75,7 +75,7 @@ def _default_files(source: Object) -> None:
             item["fieldRef"].setdefault("apiVersion", "v1")
 
 
-def check_volumes(volumes: list[Object], at: str, causes: Causes) -> dict[str, Object]:
+def check_volumes(volumes: list[Object], at: str, causes: FieldErrors) -> dict[str, Object]:
     """Check the volumes of a pod. Returns the valid ones by name, which containers can use."""
     valid: dict[str, Object] = {}
     for number, volume in enumerate(volumes):
@@ -89,27 +89,27 @@ def check_volumes(volumes: list[Object], at: str, causes: Causes) -> dict[str, O
     return valid
 
 
-def _check_empty(source: Object, at: str, causes: Causes) -> None:
+def _check_empty(source: Object, at: str, causes: FieldErrors) -> None:
     if parse_quantity(source.get("sizeLimit", "0")).nano < 0:
         text = "SizeLimit field must be a valid resource quantity"
         causes.forbidden(f"{at}.sizeLimit", text)
 
 
-def _check_secret(source: Object, at: str, causes: Causes) -> None:
+def _check_secret(source: Object, at: str, causes: FieldErrors) -> None:
     if not source.get("secretName"):
         causes.required(f"{at}.secretName")
     check_mode(source, "defaultMode", at, causes)
     _check_keys(source, at, causes)
 
 
-def _check_config(source: Object, at: str, causes: Causes) -> None:
+def _check_config(source: Object, at: str, causes: FieldErrors) -> None:
     if not source.get("name"):
         causes.required(f"{at}.name")
     check_mode(source, "defaultMode", at, causes)
     _check_keys(source, at, causes)
 
 
-def _check_keys(source: Object, at: str, causes: Causes) -> None:
+def _check_keys(source: Object, at: str, causes: FieldErrors) -> None:
     """Check which keys become files."""
     for number, item in enumerate(source.get("items", ())):
         field = f"{at}.items[{number}]"
@@ -120,7 +120,7 @@ def _check_keys(source: Object, at: str, causes: Causes) -> None:
         check_mode(item, "mode", field, causes)
 
 
-def _check_pod_fields(source: Object, at: str, causes: Causes) -> None:
+def _check_pod_fields(source: Object, at: str, causes: FieldErrors) -> None:
     """Check files with facts about the pod."""
     check_mode(source, "defaultMode", at, causes)
     for item in source.get("items", ()):
@@ -140,7 +140,7 @@ def _check_pod_fields(source: Object, at: str, causes: Causes) -> None:
         check_mode(item, "mode", at, causes)
 
 
-def _check_projected(source: Object, at: str, causes: Causes) -> None:
+def _check_projected(source: Object, at: str, causes: FieldErrors) -> None:
     """Check a volume with the files of several sources."""
     check_mode(source, "defaultMode", at, causes)
     paths: set[str] = set()
@@ -163,7 +163,7 @@ def _check_projected(source: Object, at: str, causes: Causes) -> None:
                 paths.add(item["path"])
 
 
-def _check_token(token: Object, at: str, field: str, causes: Causes) -> None:
+def _check_token(token: Object, at: str, field: str, causes: FieldErrors) -> None:
     duration_s, place = token["expirationSeconds"], f"{field}.serviceAccountToken.expirationSeconds"
     if duration_s < _TOKEN_S_MIN:
         causes.invalid(place, duration_s, "may not specify a duration less than 10 minutes")
@@ -175,7 +175,7 @@ def _check_token(token: Object, at: str, field: str, causes: Causes) -> None:
         causes.required(f"{at}.path")
 
 
-def _check_ephemeral(source: Object, at: str, causes: Causes) -> None:
+def _check_ephemeral(source: Object, at: str, causes: FieldErrors) -> None:
     """Check a volume that is created for the pod."""
     template, field = source.get("volumeClaimTemplate"), f"{at}.volumeClaimTemplate"
     if template is None:
@@ -186,13 +186,13 @@ def _check_ephemeral(source: Object, at: str, causes: Causes) -> None:
     check_claim_spec(template["spec"], f"{field}.spec", causes)
 
 
-def _check_image(source: Object, at: str, causes: Causes) -> None:
+def _check_image(source: Object, at: str, causes: FieldErrors) -> None:
     if not source.get("reference"):
         causes.required(f"{at}.reference")
     check_choice(source["pullPolicy"], PULL_POLICIES, f"{at}.pullPolicy", causes)
 
 
-_CHECKS: Final[dict[str, Callable[[dict[str, Any], str, Causes], None]]] = {
+_CHECKS: Final[dict[str, Callable[[dict[str, Any], str, FieldErrors], None]]] = {
     "emptyDir": _check_empty,
     "secret": _check_secret,
     "configMap": _check_config,

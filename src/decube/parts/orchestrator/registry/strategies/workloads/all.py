@@ -21,9 +21,9 @@ from decube.parts.orchestrator.registry.strategies.workloads.jobs import Jobs
 from decube.parts.orchestrator.registry.strategies.workloads.stateful_sets import StatefulSets
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.strategies.base import Rules
+    from decube.parts.orchestrator.registry.strategies.base import Strategy
 
-WORKLOADS: Final[dict[str, Rules]] = {
+WORKLOADS: Final[dict[str, Strategy]] = {
     "controllerrevisions.apps": ControllerRevisions(),
     "cronjobs.batch": CronJobs(),
     "daemonsets.apps": DaemonSets(),

@@ -11,8 +11,8 @@ from decube.parts.orchestrator.registry.strategies.base import Described
 from decube.parts.orchestrator.registry.strategies.core.values import check_name
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _CPU: Final = {
     "type": "Resource",
@@ -60,7 +60,7 @@ class Autoscalers(Described):
                 found = spec["behavior"].get(name, {})
                 spec["behavior"][name] = {**copy.deepcopy(rules), **found}
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         least, most = spec["minReplicas"], spec.get("maxReplicas", 0)
@@ -86,7 +86,7 @@ class Autoscalers(Described):
             _check_rules(rules, f"spec.behavior.{name}", causes)
 
 
-def _check_metric(metric: Object, at: str, causes: Causes) -> None:
+def _check_metric(metric: Object, at: str, causes: FieldErrors) -> None:
     kind = metric.get("type", "")
     if not kind:
         causes.required(f"{at}.type", "must specify a metric source type")
@@ -100,7 +100,7 @@ def _check_metric(metric: Object, at: str, causes: Causes) -> None:
         _check_source(metric[_METRICS[kind]], f"{at}.{_METRICS[kind]}", causes)
 
 
-def _check_source(source: Object, at: str, causes: Causes) -> None:
+def _check_source(source: Object, at: str, causes: FieldErrors) -> None:
     """Check what a metric measures, and the value that it should have."""
     target, is_resource = source["target"], "name" in source
     if is_resource and not source["name"]:
@@ -120,7 +120,7 @@ def _check_source(source: Object, at: str, causes: Causes) -> None:
         causes.required(field, "must set either a target raw value or a target utilization")
 
 
-def _check_rules(rules: Object, at: str, causes: Causes) -> None:
+def _check_rules(rules: Object, at: str, causes: FieldErrors) -> None:
     window_s, field = rules.get("stabilizationWindowSeconds", 0), "stabilizationWindowSeconds"
     if window_s < 0:
         causes.invalid(f"{at}.{field}", window_s, "must be greater than or equal to zero")

@@ -19,8 +19,8 @@ from decube.parts.orchestrator.registry.strategies.workloads.jobs import (
 from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _NAME_MAX: Final = 52
 _POLICIES: Final = ("Allow", "Forbid", "Replace")
@@ -39,7 +39,7 @@ class CronJobs(Described):
         spec.setdefault("failedJobsHistoryLimit", 1)
         default_pod_spec(spec["jobTemplate"]["spec"]["template"]["spec"])
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         _check_schedule(spec.get("schedule", ""), causes)
@@ -58,7 +58,7 @@ class CronJobs(Described):
         limits = ("successfulJobsHistoryLimit", "failedJobsHistoryLimit")
         check_not_negative(spec, limits, "spec", causes)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check also that the names of the Jobs will be valid."""
         self.check(item, causes)
         name = item["metadata"].get("name", "")
@@ -66,7 +66,7 @@ class CronJobs(Described):
             causes.invalid("metadata.name", name, f"must be no more than {_NAME_MAX} characters")
 
 
-def _check_schedule(text: str, causes: Causes) -> None:
+def _check_schedule(text: str, causes: FieldErrors) -> None:
     field = "spec.schedule"
     if not text:
         causes.required(field)
@@ -80,7 +80,7 @@ def _check_schedule(text: str, causes: Causes) -> None:
             causes.invalid(field, text, str(error))
 
 
-def _check_zone(name: str | None, causes: Causes) -> None:
+def _check_zone(name: str | None, causes: FieldErrors) -> None:
     field = "spec.timeZone"
     if name is None:
         return

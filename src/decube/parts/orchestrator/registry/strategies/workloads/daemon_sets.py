@@ -20,8 +20,8 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 GENERATION: Final = "deprecated.daemonset.template.generation"
 _ROLLING: Final = "RollingUpdate"
@@ -56,7 +56,7 @@ class DaemonSets(PodOwner):
         is_new = item["spec"]["template"] != before["spec"]["template"]
         _set_generation(item, number + is_new)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_selection(spec, "daemonset", causes)
@@ -70,7 +70,7 @@ def _set_generation(item: Object, number: int) -> None:
     item["metadata"].setdefault("annotations", {})[GENERATION] = f"{number}"
 
 
-def _check_strategy(strategy: Object, at: str, causes: Causes) -> None:
+def _check_strategy(strategy: Object, at: str, causes: FieldErrors) -> None:
     if strategy["type"] not in _TYPES:
         causes.unsupported(at, shown_strategy(strategy), _TYPES)
     elif strategy["type"] == _ROLLING:
@@ -89,7 +89,7 @@ def _check_strategy(strategy: Object, at: str, causes: Causes) -> None:
 class ControllerRevisions(Data):
     """An earlier template of a DaemonSet or StatefulSet."""
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the number and the content."""
         check_not_negative(item, ("revision",), "", causes)
         if item.get("data") is None:
@@ -97,7 +97,7 @@ class ControllerRevisions(Data):
         elif not isinstance(item["data"], dict):
             causes.required("data", "data must be a valid JSON object")
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that only the number changes."""
         if item.get("data") != before.get("data"):
             causes.invalid("data", item.get("data"), IMMUTABLE)

@@ -19,8 +19,8 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ROLLING: Final = "RollingUpdate"
 _TYPES: Final = ("Recreate", _ROLLING)
@@ -31,7 +31,7 @@ class ReplicaSets(PodOwner):
 
     defaults: ClassVar[dict[str, object]] = {"replicas": 1}
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_not_negative(spec, ("replicas", "minReadySeconds"), "spec", causes)
@@ -71,7 +71,7 @@ class Deployments(PodOwner):
         super().prepare_status(item, before)
         keep(item["metadata"], before["metadata"], "labels")
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_not_negative(spec, ("replicas",), "spec", causes)
@@ -86,7 +86,7 @@ class Deployments(PodOwner):
             causes.invalid("spec.progressDeadlineSeconds", deadline_s, text)
 
 
-def _check_strategy(strategy: Object, at: str, causes: Causes) -> None:
+def _check_strategy(strategy: Object, at: str, causes: FieldErrors) -> None:
     rolling, field = strategy.get("rollingUpdate"), f"{at}.rollingUpdate"
     if strategy["type"] not in _TYPES:
         causes.unsupported(at, shown_strategy(strategy), _TYPES)

@@ -12,8 +12,8 @@ from decube.parts.orchestrator.registry.strategies.workloads.portions import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _FIELDS: Final = ("minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy")
 _POLICIES: Final = frozenset({"AlwaysAllow", "IfHealthyBudget"})
@@ -22,7 +22,7 @@ _POLICIES: Final = frozenset({"AlwaysAllow", "IfHealthyBudget"})
 class DisruptionBudgets(Described):
     """How many pods can be missing for reasons that can wait."""
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         if "minAvailable" in spec and "maxUnavailable" in spec:

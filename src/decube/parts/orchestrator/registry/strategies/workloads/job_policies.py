@@ -13,8 +13,8 @@ from decube.parts.orchestrator.registry.strategies.core.values import check_form
 from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _RULES_MAX: Final = 20
 _VALUES_MAX: Final = 255
@@ -25,7 +25,7 @@ _STATES: Final = frozenset({"False", "True", "Unknown"})
 _INDEXES: Final = re.compile(r"\d+(-\d+)?(,\d+(-\d+)?)*", re.ASCII)
 
 
-def check_failure_policy(spec: Object, policy: Object, at: str, causes: Causes) -> None:
+def check_failure_policy(spec: Object, policy: Object, at: str, causes: FieldErrors) -> None:
     """Check the rules for failed pods."""
     rules = policy.get("rules") or ()
     if len(rules) > _RULES_MAX:
@@ -55,7 +55,9 @@ def check_failure_policy(spec: Object, policy: Object, at: str, causes: Causes) 
             causes.invalid(field, OMITTED, text)
 
 
-def _check_word(value: str | None, choices: frozenset[str], field: str, causes: Causes) -> None:
+def _check_word(
+    value: str | None, choices: frozenset[str], field: str, causes: FieldErrors
+) -> None:
     if not value:
         listed = " ".join(f'"{choice}"' for choice in sorted(choices))
         causes.required(field, f"valid values: [{listed}]")
@@ -63,7 +65,7 @@ def _check_word(value: str | None, choices: frozenset[str], field: str, causes: 
         causes.unsupported(field, value, choices)
 
 
-def _check_codes(codes: Object, names: set[str], at: str, causes: Causes) -> None:
+def _check_codes(codes: Object, names: set[str], at: str, causes: FieldErrors) -> None:
     _check_word(codes.get("operator"), _OPERATORS, f"{at}.operator", causes)
     name, values = codes.get("containerName"), codes.get("values") or []
     if name is not None and name not in names:
@@ -83,7 +85,7 @@ def _check_codes(codes: Object, names: set[str], at: str, causes: Causes) -> Non
         causes.invalid(f"{at}.values", values, "must be ordered")
 
 
-def _check_patterns(patterns: list[dict[str, Any]], at: str, causes: Causes) -> None:
+def _check_patterns(patterns: list[dict[str, Any]], at: str, causes: FieldErrors) -> None:
     if len(patterns) > _PATTERNS_MAX:
         causes.too_many(at, len(patterns), _PATTERNS_MAX)
     for number, pattern in enumerate(patterns):
@@ -92,7 +94,7 @@ def _check_patterns(patterns: list[dict[str, Any]], at: str, causes: Causes) -> 
         _check_word(pattern.get("status"), _STATES, f"{field}.status", causes)
 
 
-def check_success_policy(spec: Object, policy: Object, at: str, causes: Causes) -> None:
+def check_success_policy(spec: Object, policy: Object, at: str, causes: FieldErrors) -> None:
     """Check the rules for indexes that succeeded."""
     if spec["completionMode"] != "Indexed":
         names = ("SucceededIndexes", "SucceededCount")

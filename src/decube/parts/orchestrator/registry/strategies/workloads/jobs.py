@@ -25,8 +25,8 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _LIMITLESS: Final = 2**31 - 1
 _NAME_LABELS: Final = ("job-name", "batch.kubernetes.io/job-name")
@@ -75,7 +75,7 @@ class Jobs(Described):
         selected.setdefault(_UID_LABELS[1], metadata["uid"])
         _copy_labels(item)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check that the generated labels were not replaced."""
         spec, metadata = item["spec"], item["metadata"]
         if not spec["manualSelector"]:
@@ -94,7 +94,7 @@ class Jobs(Described):
                 causes.invalid("spec.selector", spec["selector"], "`selector` not auto-generated")
         self.check(item, causes)
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec, and that the names of the pods will be valid."""
         spec, name = item["spec"], item["metadata"].get("name", "")
         check_job_spec(spec, "spec", causes)
@@ -109,7 +109,7 @@ class Jobs(Described):
                 text = f"will not able to create pod with invalid DNS label: {longest}"
                 causes.invalid("metadata.name", name, text)
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check fields that cannot change."""
         spec, old = item["spec"], before["spec"]
         if spec.get("completions") != old.get("completions"):
@@ -142,7 +142,7 @@ def default_job_spec(spec: Object) -> None:
     default_pod_spec(spec["template"]["spec"])
 
 
-def check_job_spec(spec: Object, at: str, causes: Causes) -> None:
+def check_job_spec(spec: Object, at: str, causes: FieldErrors) -> None:
     """Check a Job's spec, also one in a template."""
     check_not_negative(spec, _NUMBERS, at, causes)
     if "maxFailedIndexes" in spec and "backoffLimitPerIndex" not in spec:
@@ -167,7 +167,7 @@ def check_job_spec(spec: Object, at: str, causes: Causes) -> None:
     _check_restarts(spec, f"{at}.template.spec.restartPolicy", causes)
 
 
-def _check_indexed(spec: Object, at: str, causes: Causes) -> None:
+def _check_indexed(spec: Object, at: str, causes: FieldErrors) -> None:
     completions, most = spec.get("completions"), spec.get("maxFailedIndexes")
     if completions is None:
         causes.required(f"{at}.completions", "when completion mode is Indexed")
@@ -179,7 +179,7 @@ def _check_indexed(spec: Object, at: str, causes: Causes) -> None:
         causes.invalid(f"{at}.maxFailedIndexes", most, text)
 
 
-def _check_restarts(spec: Object, field: str, causes: Causes) -> None:
+def _check_restarts(spec: Object, field: str, causes: FieldErrors) -> None:
     policy = spec["template"]["spec"]["restartPolicy"]
     if policy == "Always":
         causes.required(field, 'valid values: "OnFailure", "Never"')

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 Portion = int | str | None
 _PERCENT: Final = re.compile("[0-9]+%", re.ASCII)
@@ -19,7 +19,7 @@ _FORM: Final = (
 _WHOLE: Final = 100
 
 
-def check_portion(value: Portion, field: str, causes: Causes) -> None:
+def check_portion(value: Portion, field: str, causes: FieldErrors) -> None:
     """Check that a value is a percentage, or a number that is not negative."""
     if isinstance(value, str):
         if not _PERCENT.fullmatch(value):
@@ -28,7 +28,7 @@ def check_portion(value: Portion, field: str, causes: Causes) -> None:
         causes.invalid(field, value, NOT_NEGATIVE)
 
 
-def check_not_above_all(value: Portion, field: str, causes: Causes) -> None:
+def check_not_above_all(value: Portion, field: str, causes: FieldErrors) -> None:
     """Check that a percentage is at most 100."""
     if isinstance(value, str) and _PERCENT.fullmatch(value) and amount(value) > _WHOLE:
         causes.invalid(field, value, "must not be greater than 100%")

@@ -20,8 +20,8 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ROLLING: Final = "RollingUpdate"
 _MANAGEMENT: Final = ("OrderedReady", "Parallel")
@@ -58,7 +58,7 @@ class StatefulSets(PodOwner):
             claim["spec"].setdefault("volumeMode", "Filesystem")
             claim["status"] = {"phase": "Pending"}
 
-    def check(self, item: Object, causes: Causes) -> None:
+    def check(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         if spec["podManagementPolicy"] not in _MANAGEMENT:
@@ -76,7 +76,7 @@ class StatefulSets(PodOwner):
         check_selection({**spec, "template": _with_claims(spec)}, "statefulset", causes)
         check_always(spec, "StatefulSet", causes)
 
-    def check_create(self, item: Object, causes: Causes) -> None:
+    def check_create(self, item: Object, causes: FieldErrors) -> None:
         """Check also the claims, which cannot change later."""
         self.check(item, causes)
         for number, claim in enumerate(item["spec"].get("volumeClaimTemplates", ())):
@@ -93,7 +93,7 @@ def _with_claims(spec: Object) -> Object:
     return {**spec["template"], "spec": {**pod, "volumes": [*claims, *others]}}
 
 
-def _check_strategy(strategy: Object, at: str, causes: Causes) -> None:
+def _check_strategy(strategy: Object, at: str, causes: FieldErrors) -> None:
     rolling, field = strategy.get("rollingUpdate"), f"{at}.rollingUpdate"
     if strategy["type"] not in ("OnDelete", _ROLLING):
         causes.invalid(at, shown_strategy(strategy), "must be 'RollingUpdate' or 'OnDelete'")

@@ -15,8 +15,8 @@ from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
 from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import Causes
-    from decube.parts.orchestrator.model.kinds import Object
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ALWAYS: Final = ("Always",)
 
@@ -37,19 +37,19 @@ class PodOwner(Described):
             spec.setdefault(name, value)
         default_pod_spec(spec["template"]["spec"])
 
-    def check_change(self, item: Object, before: Object, causes: Causes) -> None:
+    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check fields that cannot change."""
         check_same(item["spec"], before["spec"], self.immutable, causes)
 
 
-def check_same(spec: Object, before: Object, names: tuple[str, ...], causes: Causes) -> None:
+def check_same(spec: Object, before: Object, names: tuple[str, ...], causes: FieldErrors) -> None:
     """Check that fields of a spec have not changed."""
     for name in names:
         if spec.get(name) != before.get(name):
             causes.invalid(f"spec.{name}", spec.get(name), IMMUTABLE)
 
 
-def check_selection(spec: Object, title: str, causes: Causes) -> None:
+def check_selection(spec: Object, title: str, causes: FieldErrors) -> None:
     """Check the selector, that it selects the pods of the template, and the template."""
     selector, field, faults = spec.get("selector"), "spec.selector", len(causes)
     if selector is None:
@@ -64,7 +64,7 @@ def check_selection(spec: Object, title: str, causes: Causes) -> None:
         check_template(spec["template"], "spec.template", causes)
 
 
-def check_match(spec: Object, causes: Causes, *, all_match: bool = False) -> bool:
+def check_match(spec: Object, causes: FieldErrors, *, all_match: bool = False) -> bool:
     """Check that the selector has the pods of the template. Return whether it can be read."""
     labels, selector = spec["template"]["metadata"].get("labels"), spec.get("selector")
     try:
@@ -84,7 +84,7 @@ def shown_strategy(strategy: Object) -> Object:
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 
 
-def check_always(spec: Object, title: str, causes: Causes) -> None:
+def check_always(spec: Object, title: str, causes: FieldErrors) -> None:
     """Check that the pods of a template run until they are deleted."""
     pod, field = spec["template"]["spec"], "spec.template.spec"
     if pod["restartPolicy"] not in _ALWAYS:

@@ -1,0 +1,85 @@
+"""What all objects have in common: their key, uid, labels, owner and deletion."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from typing_extensions import ReadOnly, TypedDict
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import ObjectMeta, OwnerReference
+
+Object = dict[str, Any]
+"""An object without a static type, like `Unstructured`: for storage, patches, custom resources."""
+
+
+class TypedObject(TypedDict, total=False):
+    """The fields that the types of all kinds share, like `client.Object`."""
+
+    apiVersion: ReadOnly[str]
+    kind: ReadOnly[str]
+    metadata: ReadOnly[ObjectMeta]
+
+
+AnyObject: TypeAlias = TypedObject | Object
+ObjectKey: TypeAlias = tuple[str, str]
+"""The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
+
+
+def metadata_of(item: AnyObject) -> ObjectMeta:
+    """Return the metadata of an object of any kind."""
+    return item["metadata"]
+
+
+def name_of(item: AnyObject) -> str:
+    """Return the name of an object."""
+    return item["metadata"]["name"]
+
+
+def namespace_of(item: AnyObject) -> str:
+    """Return the namespace of an object, "" if it is cluster-scoped."""
+    return item["metadata"].get("namespace", "")
+
+
+def key_of(item: AnyObject) -> ObjectKey:
+    """Return the namespace and name of an object."""
+    metadata = item["metadata"]
+    return metadata.get("namespace", ""), metadata["name"]
+
+
+def uid_of(item: AnyObject) -> str:
+    """Return the uid of an object."""
+    return item["metadata"]["uid"]
+
+
+def labels_of(item: AnyObject) -> dict[str, str]:
+    """Return the labels of an object."""
+    return item["metadata"].get("labels") or {}
+
+
+def annotations_of(item: AnyObject) -> dict[str, str]:
+    """Return the annotations of an object."""
+    return item["metadata"].get("annotations") or {}
+
+
+def is_terminating(item: AnyObject) -> bool:
+    """Return whether an object has a `deletionTimestamp`."""
+    return bool(item["metadata"].get("deletionTimestamp"))
+
+
+def controller_of(item: AnyObject) -> OwnerReference | None:
+    """Return the owner reference with `controller: true`, like `metav1.GetControllerOf`."""
+    owners = metadata_of(item).get("ownerReferences") or ()
+    return next((owner for owner in owners if owner.get("controller")), None)
+
+
+def controller_reference(owner: AnyObject) -> OwnerReference:
+    """Return the reference that makes `owner` a controller, like `metav1.NewControllerRef`."""
+    return {
+        "apiVersion": owner["apiVersion"],
+        "kind": owner["kind"],
+        "name": name_of(owner),
+        "uid": uid_of(owner),
+        "controller": True,
+        "blockOwnerDeletion": True,
+    }
