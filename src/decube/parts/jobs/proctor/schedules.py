@@ -28,7 +28,7 @@ from decube.parts.jobs.proctor.answers import (
 )
 from decube.parts.jobs.proctor.dialects import ProctorSchedule
 from decube.parts.jobs.proctor.rest import NO_NUMBER
-from decube.parts.jobs.schedules.recurrence import Recurrence
+from decube.parts.jobs.schedules.recurrence import parse_cron
 from decube.parts.jobs.schedules.service import ScheduleChange
 from decube.parts.jobs.types import Notification
 from decube.serving.rest.permissions import needs
@@ -146,7 +146,7 @@ def _check(wanted: ProctorSchedule) -> tuple[Notification, ...]:
     if not wanted.tags:
         raise Invalid("Schedule tag(s) are missing")
     try:
-        Recurrence(wanted.cron, "UTC")
+        parse_cron(wanted.cron, "UTC")
     except Invalid as error:
         raise Invalid("Schedule cron format is invalid") from error
     emails = wanted.notification_emails.split(",")

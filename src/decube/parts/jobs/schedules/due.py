@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.jobs.schedules.recurrence import Recurrence
+from decube.parts.jobs.schedules.recurrence import parse_cron
 
 if TYPE_CHECKING:
     from decube.parts.jobs.schedules.types import Schedule
@@ -26,7 +26,7 @@ def due_time(schedule: Schedule, now: datetime) -> datetime | None:
     if spec.paused:
         return None
     if spec.cron:
-        return Recurrence(spec.cron, spec.time_zone).latest(decided, now)
+        return parse_cron(spec.cron, spec.time_zone).latest(decided, now)
     moment = datetime.fromisoformat(spec.at)
     return moment if decided < moment <= now else None
 
@@ -37,6 +37,6 @@ def next_times(schedule: Schedule, now: datetime, count: int) -> list[datetime]:
     if spec.paused:
         return []
     if spec.cron:
-        return list(islice(Recurrence(spec.cron, spec.time_zone).after(now), count))
+        return list(islice(parse_cron(spec.cron, spec.time_zone).after(now), count))
     moment = datetime.fromisoformat(spec.at)
     return [moment] if moment > now else []

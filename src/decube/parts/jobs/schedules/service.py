@@ -15,8 +15,7 @@ from decube.model.names import check_name
 from decube.model.timestamps import rfc3339
 from decube.objects.listing import ListQuery
 from decube.parts.jobs.schedules.due import next_times
-from decube.parts.jobs.schedules.moments import read_moment
-from decube.parts.jobs.schedules.recurrence import read_zone
+from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone
 from decube.parts.jobs.schedules.runs import Arguments
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
@@ -64,7 +63,7 @@ class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
             given["cron"] = ""
         changed = replace(spec, **given)
         if self.at is not UNSET and self.at:
-            changed = replace(changed, at=rfc3339(read_moment(self.at, changed.time_zone)))
+            changed = replace(changed, at=rfc3339(parse_date(self.at, changed.time_zone)))
         return changed
 
 
@@ -141,7 +140,7 @@ class Schedules:
 
     def next_times(self, schedule: Schedule, count: int) -> Sequence[datetime]:
         """Return the next times, in the schedule's time zone."""
-        zone = read_zone(schedule.spec.time_zone)
+        zone = parse_zone(schedule.spec.time_zone)
         times = next_times(schedule, self._clock.now(), count)
         return [moment.astimezone(zone) for moment in times]
 

@@ -11,7 +11,7 @@ from decube.kit.errors import Invalid
 from decube.model.metadata import Resource
 from decube.model.names import check_name
 from decube.objects.kind import Kind
-from decube.parts.jobs.schedules.recurrence import Recurrence, read_zone
+from decube.parts.jobs.schedules.recurrence import parse_cron, parse_zone
 from decube.parts.jobs.schedules.runs import Arguments
 from decube.parts.jobs.types import Notification
 
@@ -84,9 +84,9 @@ def check_schedule(schedule: Schedule) -> None:
     if bool(spec.cron) == bool(spec.at):
         raise Invalid("set either cron or at: repeated times, or one date", field="cron")
     if spec.cron:
-        Recurrence(spec.cron, spec.time_zone)
+        parse_cron(spec.cron, spec.time_zone)
     else:
-        read_zone(spec.time_zone)
+        parse_zone(spec.time_zone)
     if not CATCH_UP_S_MIN <= spec.catch_up_seconds <= CATCH_UP_S_MAX:
         raise Invalid(
             f"catch_up_seconds {spec.catch_up_seconds} is not between {CATCH_UP_S_MIN} and "

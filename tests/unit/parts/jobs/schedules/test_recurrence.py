@@ -11,9 +11,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from tests.support.effort import EFFORT
 
+from decube.kit.cron import MACROS
 from decube.kit.errors import Invalid
-from decube.parts.jobs.schedules.moments import read_moment
-from decube.parts.jobs.schedules.recurrence import SHORT_FORMS, Recurrence, read_zone
+from decube.parts.jobs.schedules.recurrence import parse_cron, parse_date, parse_zone
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -24,9 +24,9 @@ SPRING, AUTUMN = "2026-03-29", "2026-10-25"
 
 def times_on(day: str, cron: str, zone: str = BERLIN) -> list[str]:
     """Return the times of a day, as the clocks there show them, with their offsets."""
-    recurrence = Recurrence(cron, zone)
-    start = read_moment(day, zone)
-    end = read_moment(str(datetime.fromisoformat(day) + timedelta(days=1)), zone)
+    recurrence = parse_cron(cron, zone)
+    start = parse_date(day, zone)
+    end = parse_date(str(datetime.fromisoformat(day) + timedelta(days=1)), zone)
     before = start - timedelta(seconds=1)
     found = takewhile(lambda moment: moment < end, recurrence.after(before))
     return [f"{moment.astimezone(recurrence.zone):%H:%M%z}" for moment in found]
@@ -66,8 +66,8 @@ def test_clocks_can_change_by_half_an_hour(
 ) -> None:
     """The first half of each hour was missing for the rest of the day."""
     zone = "Australia/Lord_Howe"
-    start = read_moment(day, zone)
-    every = [(start + timedelta(minutes=n)).astimezone(read_zone(zone)) for n in range(26 * 60)]
+    start = parse_date(day, zone)
+    every = [(start + timedelta(minutes=n)).astimezone(parse_zone(zone)) for n in range(26 * 60)]
     matching = [one for one in every if one.minute in minutes and one.hour in hours]
     expected = [f"{one:%H:%M%z}" for one in matching if f"{one:%Y-%m-%d}" == day]
     assert times_on(day, cron, zone) == expected
@@ -75,7 +75,7 @@ def test_clocks_can_change_by_half_an_hour(
 
 def test_a_start_in_the_repeated_hour_does_not_repeat_what_ran_in_the_first_one() -> None:
     second_0210 = datetime(2026, 10, 25, 1, 10, tzinfo=UTC)
-    after = next(Recurrence("30 2 * * *", BERLIN).after(second_0210))
+    after = next(parse_cron("30 2 * * *", BERLIN).after(second_0210))
     assert after == datetime(2026, 10, 26, 1, 30, tzinfo=UTC)
 
 
@@ -94,7 +94,7 @@ def test_a_start_in_the_repeated_hour_does_not_repeat_what_ran_in_the_first_one(
     ],
 )
 def test_expressions_have_the_usual_meaning(cron: str, first: str) -> None:
-    found = next(Recurrence(cron, "UTC").after(datetime(2026, 1, 1, tzinfo=UTC)))
+    found = next(parse_cron(cron, "UTC").after(datetime(2026, 1, 1, tzinfo=UTC)))
     assert f"{found:%Y-%m-%dT%H:%M}" == first
 
 
@@ -114,7 +114,7 @@ def test_expressions_have_the_usual_meaning(cron: str, first: str) -> None:
 )
 def test_a_wrong_expression_names_the_wrong_part(cron: str, reason: str) -> None:
     with pytest.raises(Invalid) as caught:
-        Recurrence(cron, "UTC")
+        parse_cron(cron, "UTC")
     assert reason in caught.value.message
     assert caught.value.field == "cron"
 
@@ -132,7 +132,7 @@ def test_a_wrong_expression_names_the_wrong_part(cron: str, reason: str) -> None
 )
 def test_an_unknown_time_zone_is_refused_with_a_hint(zone: str, hint: str) -> None:
     with pytest.raises(Invalid, match=hint) as caught:
-        Recurrence("@daily", zone)
+        parse_cron("@daily", zone)
     assert caught.value.field == "time_zone"
 
 
@@ -153,28 +153,28 @@ def test_the_latest_time_is_the_last_one_of_the_period(
     cron: str, zone: str, after: datetime, hours: int
 ) -> None:
     until = after + timedelta(hours=hours)
-    recurrence = Recurrence(cron, zone)
+    recurrence = parse_cron(cron, zone)
     every = list(takewhile(lambda moment: moment <= until, recurrence.after(after)))
     assert recurrence.latest(after, until) == (every[-1] if every else None)
     assert every == sorted(set(every))
 
 
 def test_a_local_date_is_read_in_its_time_zone() -> None:
-    assert read_moment("2026-07-01 08:00", BERLIN) == datetime(2026, 7, 1, 6, tzinfo=UTC)
-    assert read_moment("2026-07-01T08:00:00Z", BERLIN) == datetime(2026, 7, 1, 8, tzinfo=UTC)
-    assert read_moment(f"{AUTUMN}T02:30", BERLIN) == datetime(2026, 10, 25, 0, 30, tzinfo=UTC)
+    assert parse_date("2026-07-01 08:00", BERLIN) == datetime(2026, 7, 1, 6, tzinfo=UTC)
+    assert parse_date("2026-07-01T08:00:00Z", BERLIN) == datetime(2026, 7, 1, 8, tzinfo=UTC)
+    assert parse_date(f"{AUTUMN}T02:30", BERLIN) == datetime(2026, 10, 25, 0, 30, tzinfo=UTC)
     with pytest.raises(Invalid, match="does not exist: the clocks of Europe/Berlin skip it"):
-        read_moment(f"{SPRING}T02:30", BERLIN)
+        parse_date(f"{SPRING}T02:30", BERLIN)
     for text in ("tomorrow", "", "2026-13-01"):
         with pytest.raises(Invalid, match="is not a date and time"):
-            read_moment(text, BERLIN)
+            parse_date(text, BERLIN)
     with pytest.raises(Invalid, match="out of range"):
-        read_moment("0001-01-01T00:00:00+05:00", BERLIN)
+        parse_date("0001-01-01T00:00:00+05:00", BERLIN)
 
 
 def test_every_short_form_has_times() -> None:
-    for cron in SHORT_FORMS:
+    for cron in MACROS:
         assert (
-            len(list(islice(Recurrence(cron, BERLIN).after(datetime(2026, 1, 1, tzinfo=UTC)), 3)))
+            len(list(islice(parse_cron(cron, BERLIN).after(datetime(2026, 1, 1, tzinfo=UTC)), 3)))
             == 3
         )
