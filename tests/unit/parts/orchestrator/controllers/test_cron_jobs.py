@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 from tests.support.controllers import world_of
@@ -11,6 +12,7 @@ from tests.support.controllers import world_of
 from decube.parts.orchestrator.controllers.cron_jobs import SCHEDULED, CronJobs
 from decube.parts.orchestrator.controllers.plans import Change, Create, Plan, Remove
 from decube.parts.orchestrator.model.metadata import controller_reference
+from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 10, 2, 30, tzinfo=UTC)
@@ -100,3 +102,14 @@ def test_times_are_those_of_the_time_zone() -> None:
     item = cron_job(schedule="30 15 * * *", timeZone="Asia/Kolkata")
     (created,) = (step.item for step in plan(item).steps if isinstance(step, Create))
     assert created["metadata"]["annotations"] == {SCHEDULED: "2026-01-01T15:30:00+05:30"}
+
+
+@pytest.mark.parametrize("day", ["2027-04-04", "2027-10-03"])
+def test_a_half_hour_clock_change_loses_no_jobs(day: str) -> None:
+    """The Jobs from 9:00 to 9:20 were skipped on these days."""
+    zone = "Australia/Lord_Howe"
+    midnight = datetime.fromisoformat(day).replace(tzinfo=ZoneInfo(zone))
+    start, nine = midnight.astimezone(UTC), midnight.replace(hour=9).astimezone(UTC)
+    schedule = Schedule("*/10 9 * * *", zone)
+    assert schedule.next(start, start) == nine
+    assert schedule.latest(start, nine + timedelta(minutes=5)) == nine
