@@ -14,8 +14,8 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.autoscaling.running import Autoscaling
-from decube.parts.orchestrator.controllers.all import controllers, planners
+from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
+from decube.parts.orchestrator.controllers.manager import controllers, planners
 from decube.parts.orchestrator.health import OrchestratorHealth
 from decube.parts.orchestrator.registry.known import Listers
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions

@@ -13,8 +13,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_entries import Entries, Entry
-from decube.parts.orchestrator.controllers.all import controllers, planners
-from decube.parts.orchestrator.controllers.world import Snapshot
+from decube.parts.orchestrator.controllers.manager import controllers, planners
+from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, kind_of
 from decube.parts.orchestrator.registry.feeds import INDEXES

@@ -22,7 +22,7 @@ _OUTDATED_MAX: Final = 1_000
 """Outdated entries that the heap may have in addition to as many as it has keys."""
 
 
-class KeyedQueue(Generic[K]):
+class WorkQueue(Generic[K]):
     """Hands out each key when it is due. Used on one event loop."""
 
     def __init__(self, clock: Clock) -> None:

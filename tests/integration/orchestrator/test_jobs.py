@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.jobs import finish_of
+from decube.parts.orchestrator.controllers.job.controller import finish_of
 from decube.parts.orchestrator.model.kinds import JOBS, PODS
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.daemon_nodes import node_of
+from decube.parts.orchestrator.controllers.daemon_set.placement import node_of
 from decube.parts.orchestrator.model.kinds import (
     DAEMON_SETS,
     NODES,

@@ -6,7 +6,7 @@ import pytest
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.kit.clock import ManualClock
-from decube.reconcile.queue import KeyedQueue
+from decube.reconcile.queue import WorkQueue
 
 
 @pytest.fixture
@@ -15,16 +15,16 @@ def clock() -> ManualClock:
 
 
 @pytest.fixture
-def queue(clock: ManualClock) -> KeyedQueue[str]:
-    return KeyedQueue(clock)
+def queue(clock: ManualClock) -> WorkQueue[str]:
+    return WorkQueue(clock)
 
 
-async def take(queue: KeyedQueue[str]) -> str:
+async def take(queue: WorkQueue[str]) -> str:
     async with asyncio.timeout(WAIT_S_MAX):
         return await queue.take()
 
 
-async def test_a_key_that_was_added_several_times_is_returned_once(queue: KeyedQueue[str]) -> None:
+async def test_a_key_that_was_added_several_times_is_returned_once(queue: WorkQueue[str]) -> None:
     for key in ("a", "b", "a", "a"):
         queue.add(key)
     assert len(queue) == 2
@@ -33,7 +33,7 @@ async def test_a_key_that_was_added_several_times_is_returned_once(queue: KeyedQ
 
 
 async def test_a_key_that_is_added_during_its_reconciliation_is_returned_again_after_it(
-    queue: KeyedQueue[str],
+    queue: WorkQueue[str],
 ) -> None:
     queue.add("a")
     assert await take(queue) == "a"
@@ -46,7 +46,7 @@ async def test_a_key_that_is_added_during_its_reconciliation_is_returned_again_a
 
 
 async def test_a_delayed_key_is_due_at_its_time_or_earlier_if_added_again(
-    queue: KeyedQueue[str], clock: ManualClock
+    queue: WorkQueue[str], clock: ManualClock
 ) -> None:
     queue.add("late", after_s=60)
     queue.add("soon", after_s=5)
@@ -61,14 +61,14 @@ async def test_a_delayed_key_is_due_at_its_time_or_earlier_if_added_again(
     assert len(queue) == 0
 
 
-async def test_a_later_time_does_not_delay_a_key_that_is_due(queue: KeyedQueue[str]) -> None:
+async def test_a_later_time_does_not_delay_a_key_that_is_due(queue: WorkQueue[str]) -> None:
     queue.add("a")
     queue.add("a", after_s=60)
     assert await take(queue) == "a"
 
 
 async def test_a_key_waits_for_no_worker_that_is_busy_with_another(
-    queue: KeyedQueue[str], clock: ManualClock
+    queue: WorkQueue[str], clock: ManualClock
 ) -> None:
     """An idle worker missed a key if another one looked at the queue in the same moment.
 
@@ -88,7 +88,7 @@ async def test_a_key_waits_for_no_worker_that_is_busy_with_another(
     assert {await asyncio.wait_for(each, WAIT_S_MAX) for each in (first, second)} == {"a", "b"}
 
 
-async def test_a_queue_stays_as_small_as_its_keys(queue: KeyedQueue[str]) -> None:
+async def test_a_queue_stays_as_small_as_its_keys(queue: WorkQueue[str]) -> None:
     """Each early reconciliation of a delayed key left an entry until the end of the delay."""
     for _ in range(10_000):
         queue.add("a", after_s=600)
@@ -98,7 +98,7 @@ async def test_a_queue_stays_as_small_as_its_keys(queue: KeyedQueue[str]) -> Non
 
 
 async def test_only_one_of_many_idle_workers_waits_for_the_next_key(
-    queue: KeyedQueue[str], clock: ManualClock
+    queue: WorkQueue[str], clock: ManualClock
 ) -> None:
     """Each delayed key woke all workers of a controller, and each began two tasks to wait again."""
     queue.add("late", after_s=60)

@@ -16,12 +16,16 @@ from decube.parts.orchestrator.apiserver.flat_pods import FlatPodWriter
 from decube.parts.orchestrator.apiserver.links import Links
 from decube.parts.orchestrator.apiserver.routes import Routes
 from decube.parts.orchestrator.apiserver.tunnels import Tunnels
-from decube.parts.orchestrator.autoscaling.running import Autoscaling
 from decube.parts.orchestrator.beginning import create_first_objects, ensure_objects
-from decube.parts.orchestrator.controllers.all import controllers, deleting_controllers, planners
-from decube.parts.orchestrator.controllers.api_service import ApiService
-from decube.parts.orchestrator.controllers.certificate_requests import CertificateRequests
-from decube.parts.orchestrator.controllers.node_health import GRACE_S
+from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
+from decube.parts.orchestrator.controllers.certificate_signing import CertificateRequests
+from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
+from decube.parts.orchestrator.controllers.manager import (
+    controllers,
+    deleting_controllers,
+    planners,
+)
+from decube.parts.orchestrator.controllers.node_lifecycle.health import GRACE_S
 from decube.parts.orchestrator.health import OrchestratorHealth
 from decube.parts.orchestrator.identity.files import derive
 from decube.parts.orchestrator.identity.node_certificates import NodeCertificates

@@ -21,7 +21,7 @@ from tests.support.reviewed_resources import opened
 from tests.support.sample_objects import contents, kind_named, sample
 from tests.support.stores import embedded
 
-from decube.parts.orchestrator.controllers.all import planners
+from decube.parts.orchestrator.controllers.manager import planners
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.model.schema.reading import Unknown, read

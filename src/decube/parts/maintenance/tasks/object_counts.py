@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from prometheus_client import CollectorRegistry, Gauge
 
 from decube.kit.clock import SystemClock
-from decube.reconcile.controller import Controller
+from decube.reconcile.loop import ReconcileLoop
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class ObjectCounts:
             ("resource",),
             registry=metrics or CollectorRegistry(),
         )
-        self._controller = Controller("object-counts", self._count, clock=clock)
+        self._controller = ReconcileLoop("object-counts", self._count, clock=clock)
         for resource in resources:
             self._controller.add(resource)
 

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.pods import is_terminal
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
 
 HEADLESS: Final = "service.kubernetes.io/headless"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.controllers.job_counts import FINALIZER
-from decube.parts.orchestrator.controllers.jobs import finish_of
-from decube.parts.orchestrator.controllers.plans import Plan, change_of, without_finalizer
+from decube.parts.orchestrator.controllers.job.controller import finish_of
+from decube.parts.orchestrator.controllers.job.tracking import FINALIZER
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, change_of, without_finalizer
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import JOBS, PODS
 from decube.parts.orchestrator.model.metadata import uid_of
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.plans import Guard
-    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.plan import Guard
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View

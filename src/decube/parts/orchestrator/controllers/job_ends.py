@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.job_counts import Counts
+    from decube.parts.orchestrator.controllers.job.tracking import Counts
 
 MET: Final = "SuccessCriteriaMet"
 FAILS: Final = "FailureTarget"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.controllers.plans import Create, Plan, change_of
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, change_of
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, SERVICE_ACCOUNTS, kind_of
 from decube.parts.orchestrator.model.metadata import name_of
 
@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.plans import Step
-    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.plan import Step
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.selection import View

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.plans import Change, Create, Remove
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Remove
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of, name_of, uid_of
 from decube.parts.orchestrator.registry.event_recording import Event, Reference
@@ -12,7 +12,7 @@ from decube.parts.orchestrator.registry.event_recording import Event, Reference
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.plans import Outcome, PlanNote, Step
+    from decube.parts.orchestrator.controllers.runtime.plan import Outcome, PlanNote, Step
     from decube.parts.orchestrator.model.errors import StatusError
     from decube.parts.orchestrator.model.metadata import Object
 

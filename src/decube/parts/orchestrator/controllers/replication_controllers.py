@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.model.selector import Selector
-from decube.parts.orchestrator.controllers.replica_sets import ReplicaSets
+from decube.parts.orchestrator.controllers.replica_set import ReplicaSets
 from decube.parts.orchestrator.model.kinds import kind_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.plans import Plan
-    from decube.parts.orchestrator.controllers.world import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.plan import Plan
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.metadata import Object
 
 

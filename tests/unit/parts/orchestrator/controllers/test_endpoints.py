@@ -9,10 +9,10 @@ import pytest
 from tests.support.controllers import world_of
 
 from decube.client.places import Place
-from decube.parts.orchestrator.controllers.api_service import ApiService
-from decube.parts.orchestrator.controllers.endpoint_mirrors import EndpointMirrors
-from decube.parts.orchestrator.controllers.endpoints import ServiceEndpoints
-from decube.parts.orchestrator.controllers.plans import Change, Create, Plan, Remove
+from decube.parts.orchestrator.controllers.endpoints.controller import ServiceEndpoints
+from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
+from decube.parts.orchestrator.controllers.endpoints.mirroring import EndpointMirrors
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan, Remove
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS
 from decube.parts.orchestrator.model.metadata import controller_reference
 

@@ -19,7 +19,7 @@ from decube.kit.errors import Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.objects.cache import Cache
 from decube.parts.jobs.notifications.outbox import OUTBOX_KEYS, read_key, receivers_of
 from decube.parts.jobs.notifications.refusals import ReceiverRefuses
-from decube.reconcile.leading import LeaderController
+from decube.reconcile.leader import LeaderController
 from decube.store.types import Delete, KeyRange, Txn
 
 if TYPE_CHECKING:

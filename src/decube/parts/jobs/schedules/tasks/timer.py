@@ -15,7 +15,7 @@ from decube.objects.cache import Cache
 from decube.objects.codec import Codec
 from decube.parts.jobs.schedules.due import due_time, is_ahead, next_times
 from decube.parts.jobs.schedules.types import SCHEDULES
-from decube.reconcile.leading import LeaderController
+from decube.reconcile.leader import LeaderController
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -1,0 +1,1 @@
+"""The controllers that write EndpointSlices and Endpoints."""

@@ -1,0 +1,1 @@
+"""The controllers for node health, node taints and taint-based eviction."""

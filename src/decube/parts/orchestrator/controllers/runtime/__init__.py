@@ -1,0 +1,1 @@
+"""The controller runtime: base classes, watches, snapshots, plans, and the runner."""

@@ -1,0 +1,1 @@
+"""Code that the workload controllers share: adoption, revision history, pod management."""

@@ -1,0 +1,147 @@
+"""An autoscaler changes the size of its workload, and says why."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
+from decube.parts.orchestrator.model.kinds import (
+    DEPLOYMENTS,
+    HORIZONTAL_POD_AUTOSCALERS,
+    PODS,
+    ResourceKind,
+    kind_of,
+)
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.usage.reports import Usage, read_reports
+from decube.store.types import Revision
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.model.metadata import Object
+
+PLACE = ("default", "web")
+LABELS = {"app": "web"}
+CONTAINER = {"name": "a", "image": "a", "resources": {"requests": {"cpu": "1"}}}
+
+
+class Scene:
+    """A Deployment with an autoscaler, on a manual clock."""
+
+    def __init__(self, resources: Registry, feeds: WatchCaches, clock: ManualClock) -> None:
+        self.resources = resources
+        self.feeds = feeds
+        self.clock = clock
+        self.usage = Usage(clock)
+        self.autoscaling = Autoscaling(resources, feeds, self.usage, clock)
+
+    async def create(self, kind: ResourceKind, name: str, **fields: object) -> None:
+        metadata = {"name": name, "namespace": "default", "labels": LABELS}
+        await self.resources.create(kind, {"metadata": metadata, **fields}, WriteOptions())
+
+    async def add_pod(self, name: str) -> None:
+        now = rfc3339(self.clock.now())
+        await self.create(PODS, name, spec={"nodeName": "one", "containers": [CONTAINER]})
+        ready = {"type": "Ready", "status": "True", "lastTransitionTime": now}
+        status = {"phase": "Running", "startTime": now, "conditions": [ready]}
+        options = WriteOptions(subresource="status")
+        place = ("default", name)
+        await self.resources.update(PODS, place, lambda pod: {**pod, "status": status}, options)
+
+    def report(self, pod: str, cpu_milli: int) -> None:
+        used = {"name": "a", "cpuNanoCores": cpu_milli * 10**6, "memoryBytes": 0}
+        pods = [{"namespace": "default", "name": pod, "containers": [used]}]
+        node = {**used, "name": "one", "windowSeconds": 1, "pods": pods}
+        self.usage.receive(read_reports({"nodes": [node]}))
+
+    async def look(self) -> Object:
+        """Let the autoscaler look at its workload, and return it."""
+        newest = Revision(await self.resources.revision())
+        for kind in (PODS, HORIZONTAL_POD_AUTOSCALERS):
+            await self.feeds.of(kind).cache.wait_until(newest)
+        assert await self.autoscaling.reconcile(PLACE) == 15
+        return await self.resources.get(HORIZONTAL_POD_AUTOSCALERS, *PLACE)
+
+    async def size(self) -> int:
+        found: int = (await self.resources.get(DEPLOYMENTS, *PLACE))["spec"]["replicas"]
+        return found
+
+
+@asynccontextmanager
+async def scene(**spec: Any) -> AsyncIterator[Scene]:  # noqa: ANN401
+    async with embedded() as store:
+        clock = ManualClock()
+        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
+        namespaces = kind_of("v1", "Namespace")
+        await resources.create(namespaces, {"metadata": {"name": "default"}}, WriteOptions())
+        found = Scene(resources, feeds, clock)
+        running = asyncio.create_task(feeds.run())
+        template = {"metadata": {"labels": LABELS}, "spec": {"containers": [CONTAINER]}}
+        wanted = {"replicas": 1, "selector": {"matchLabels": LABELS}, "template": template}
+        await found.create(DEPLOYMENTS, "web", spec=wanted)
+        target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+        await found.create(
+            HORIZONTAL_POD_AUTOSCALERS,
+            "web",
+            spec={"scaleTargetRef": target, "maxReplicas": 5, **spec},
+        )
+        yield found
+        running.cancel()
+
+
+def conditions(item: Object) -> dict[str, tuple[str, str]]:
+    return {one["type"]: (one["status"], one["reason"]) for one in item["status"]["conditions"]}
+
+
+async def test_a_busy_deployment_grows_and_shrinks_later() -> None:
+    async with scene() as it:
+        await it.add_pod("a")
+        await it.clock.advance(10)
+        it.report("a", 2400)
+        found = await it.look()
+        assert await it.size() == 3
+        assert conditions(found) == {
+            "AbleToScale": ("True", "SucceededRescale"),
+            "ScalingActive": ("True", "ValidMetricFound"),
+            "ScalingLimited": ("False", "DesiredWithinRange"),
+        }
+        assert found["status"]["currentMetrics"][0]["resource"]["current"] == {
+            "averageUtilization": 240,
+            "averageValue": "2400m",
+        }
+        for seconds, size in ((200, 3), (200, 1)):
+            await it.clock.advance(seconds)
+            it.report("a", 10)
+            await it.look()
+            assert await it.size() == size
+
+
+async def test_without_reports_the_size_stays() -> None:
+    async with scene() as it:
+        await it.add_pod("a")
+        found = await it.look()
+        assert await it.size() == 1
+        assert conditions(found)["ScalingActive"] == ("False", "FailedGetResourceMetric")
+
+
+async def test_a_workload_has_at_least_its_minimum() -> None:
+    async with scene(minReplicas=3) as it:
+        assert (await it.look())["status"]["desiredReplicas"] == 3
+        assert await it.size() == 3
+
+
+async def test_an_autoscaler_without_a_workload_says_so() -> None:
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}
+    async with scene(scaleTargetRef=target) as it:
+        found = await it.look()
+    assert conditions(found) == {"AbleToScale": ("False", "FailedGetScale")}

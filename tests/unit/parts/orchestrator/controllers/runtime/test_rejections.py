@@ -1,0 +1,134 @@
+"""What admission rejects becomes an event of the workload, and a condition where one exists."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.control_plane import new_control_plane
+from tests.support.sample_objects import kind_named, sample
+
+from decube.parts.orchestrator.controllers.notes import notes_of
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Outcome, _note
+from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.registry.admission.webhooks.answers import Denial
+from decube.parts.orchestrator.registry.options import WriteOptions
+
+if TYPE_CHECKING:
+    from tests.support.control_plane import ControlPlane
+
+    from decube.parts.orchestrator.model.metadata import Object
+
+WITH_CONDITION = ("Deployment", "ReplicaSet", "ReplicationController")
+WITH_PODS = ("ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job")
+
+
+async def deny(plane: ControlPlane, operation: str, *resources: str) -> None:
+    policy = sample("ValidatingAdmissionPolicy", "deny")
+    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": [operation]}
+    policy["spec"] = {
+        "matchConstraints": {"resourceRules": [{**rule, "resources": list(resources)}]},
+        "validations": [{"expression": "false", "message": "not-here"}],
+    }
+    binding = sample("ValidatingAdmissionPolicyBinding", "deny")
+    del binding["spec"]["matchResources"]
+    await plane.create(policy)
+    await plane.create(binding)
+
+
+async def enforce(plane: ControlPlane, level: str) -> None:
+    def label(namespace: Object) -> Object:
+        namespace["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] = level
+        return namespace
+
+    await plane.resources.update(kind_named("Namespace"), ("", "default"), label, WriteOptions())
+
+
+def failures(plane: ControlPlane) -> list[str]:
+    """Return the reason of `ReplicaFailure` of each object that can have it, or ""."""
+    statuses = [item["status"] for kind in WITH_CONDITION for item in plane.all(kind)]
+    found = [
+        conditions.find_condition(status.get("conditions"), "ReplicaFailure") for status in statuses
+    ]
+    return [condition.get("reason", "") for condition in found]
+
+
+async def until_event(plane: ControlPlane, kind: str, reason: str, *texts: str) -> None:
+    def has_event() -> bool:
+        return any(all(text in event for text in texts) for event in plane.events(kind, reason))
+
+    await plane.until(has_event, f"{reason} of the {kind}")
+
+
+@pytest.mark.parametrize(
+    ("cause", "message"),
+    [("policy", "not-here"), ("quota", "exceeded quota"), ("security", "violates PodSecurity")],
+)
+async def test_rejected_pods_are_reported_until_they_are_accepted(cause: str, message: str) -> None:
+    """A policy's rejection raised `KeyError: 'reason'` in the controller, and gave no event."""
+    async with new_control_plane() as plane:
+        if cause == "policy":
+            await deny(plane, "CREATE", "pods")
+        elif cause == "quota":
+            await plane.create({**sample("ResourceQuota", "deny"), "spec": {"hard": {"pods": "0"}}})
+        else:
+            await enforce(plane, "restricted")
+        for kind in ("Node", "Deployment", *WITH_PODS):
+            await plane.create(sample(kind, "web"))
+        for kind in WITH_PODS:
+            await until_event(plane, kind, "FailedCreate", message)
+        await plane.until(lambda: failures(plane) == ["FailedCreate"] * 4, "ReplicaFailure")
+        assert not plane.health.problem()
+
+        if cause == "security":
+            await enforce(plane, "privileged")
+        else:
+            kind = "ResourceQuota" if cause == "quota" else "ValidatingAdmissionPolicyBinding"
+            await plane.delete(kind, "deny")
+        await plane.until(lambda: failures(plane) == [""] * 4, "no ReplicaFailure")
+
+
+async def test_rejected_claims_jobs_and_replica_sets_are_reported() -> None:
+    async with new_control_plane() as plane:
+        await deny(plane, "CREATE", "persistentvolumeclaims", "jobs", "replicasets")
+        for kind in ("StatefulSet", "Deployment", "CronJob"):
+            await plane.create(sample(kind, "web"))
+
+        def overdue(cron_job: Object) -> Object:
+            return {**cron_job, "status": {"lastScheduleTime": "2020-01-01T00:00:00Z"}}
+
+        status = WriteOptions(subresource="status")
+        await plane.resources.update(kind_named("CronJob"), ("default", "web"), overdue, status)
+        await until_event(plane, "StatefulSet", "FailedCreate", "Claim data-web-0", "not-here")
+        await until_event(plane, "Deployment", "FailedCreate", "not-here")
+        await until_event(plane, "CronJob", "FailedCreate", "Error creating job", "not-here")
+        assert not plane.all("Pod")
+
+
+async def test_a_rejected_deletion_is_not_a_failed_creation() -> None:
+    """Its event was `FailedCreate: Error creating`."""
+    async with new_control_plane() as plane:
+        await deny(plane, "DELETE", "pods")
+        await plane.create(sample("ReplicaSet", "web"))
+        await plane.until(lambda: plane.all("Pod"), "a pod")
+
+        def emptied(item: Object) -> Object:
+            return {**item, "spec": {**item["spec"], "replicas": 0}}
+
+        replica_sets = kind_named("ReplicaSet")
+        await plane.resources.update(replica_sets, ("default", "web"), emptied, WriteOptions())
+        await until_event(plane, "ReplicaSet", "FailedDelete", "Error deleting", "not-here")
+        await plane.until(lambda: failures(plane) == ["FailedDelete"], "ReplicaFailure")
+        assert not plane.events("ReplicaSet", "FailedCreate")
+
+
+@pytest.mark.parametrize("reason", ["", "Conflict", "NotFound", "AlreadyExists"])
+def test_a_webhook_is_reported_whatever_reason_it_gives(reason: str) -> None:
+    """These reasons were taken for signs of an old cache."""
+    outcome, owner = Outcome(), sample("Job", "web")
+    owner["metadata"]["uid"] = "1"
+    denial = Denial("hook", {"reason": reason, "message": "no", "details": {"causes": [{}]}})
+    _note(outcome, Create(kind_named("Pod"), sample("Pod", "web")), denial)
+    (event,) = notes_of(owner, outcome)
+    assert event.reason == "FailedCreate"
+    assert event.message == 'Error creating: admission webhook "hook" denied the request: no'

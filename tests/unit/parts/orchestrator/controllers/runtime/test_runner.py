@@ -1,0 +1,153 @@
+"""Controllers with old caches do nothing twice."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from tests.support.controllers import cluster
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.controllers.replica_set import ReplicaSets
+from decube.parts.orchestrator.controllers.runtime.runner import Running
+from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, kind_of
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Registry
+from decube.store.types import KeyRange, RangeRequest, Revision
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.controllers.runtime.plan import Plan
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.store.protocol import Store, Watch
+    from decube.store.types import WatchBatch, WatchRequest
+
+
+class LatePods:
+    """A store whose events of pods arrive only after `arrive` is set."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self.arrive = asyncio.Event()
+
+    def __getattr__(self, name: str) -> Any:  # noqa: ANN401
+        return getattr(self._store, name)
+
+    @asynccontextmanager
+    async def watch(self, request: WatchRequest) -> AsyncIterator[Watch | _Held]:
+        async with self._store.watch(request) as batches:
+            is_of_pods = request.range.key.startswith(b"/decube/pods/")
+            yield _Held(batches, self.arrive) if is_of_pods else batches
+
+
+class _Held:
+    def __init__(self, batches: Watch, arrive: asyncio.Event) -> None:
+        self._batches = batches
+        self._arrive = arrive
+        self.request_progress = batches.request_progress
+
+    def __aiter__(self) -> _Held:
+        return self
+
+    async def __anext__(self) -> WatchBatch:
+        batch = await anext(self._batches)
+        if batch.events:
+            await self._arrive.wait()
+        return batch
+
+
+def replica_set(name: str, replicas: int) -> dict[str, Any]:
+    labels = {"app": name}
+    template = {
+        "metadata": {"labels": labels},
+        "spec": {"containers": [{"name": "a", "image": "a"}]},
+    }
+    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
+    return {"metadata": {"name": name}, "spec": spec}
+
+
+async def test_a_controller_waits_until_it_sees_what_it_created() -> None:
+    late: list[LatePods] = []
+
+    def wrapped(store: Store) -> LatePods:
+        late.append(LatePods(store))
+        return late[0]
+
+    async with cluster(wrapped) as running:
+        pods = RangeRequest(range=KeyRange.prefix(PODS.root.encode()), count_only=True)
+
+        async def wait_for_pods(number: int) -> None:
+            async with asyncio.timeout(30):
+                while (await late[0].range(pods)).count < number:  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+
+        await running.create(REPLICA_SETS, replica_set("a", 3))
+        await wait_for_pods(3)
+        await running.change(REPLICA_SETS, "a", lambda item: item["spec"].update(replicas=5))
+        await running.create(REPLICA_SETS, replica_set("b", 1))
+        await wait_for_pods(4)
+        assert (await late[0].range(pods)).count == 4
+        late[0].arrive.set()
+        await wait_for_pods(6)
+        await running.until_settled()
+        assert len(running.all(PODS)) == 6
+
+
+class Counting(ReplicaSets):
+    """Counts its plans."""
+
+    plans = 0
+
+    def plan(self, item: Object, world: Snapshot) -> Plan:
+        self.plans += 1
+        return super().plan(item, world)
+
+
+async def test_changes_of_many_pods_are_planned_for_together() -> None:
+    """A plan reads all pods of its owner: one for each changed pod would be quadratic work."""
+    clock, counting = ManualClock(), Counting()
+    async with embedded() as store, asyncio.TaskGroup() as group:
+        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
+        await resources.create(
+            kind_of("v1", "Namespace"), {"metadata": {"name": "default"}}, WriteOptions()
+        )
+        item = replica_set("a", 200)
+        item["metadata"]["namespace"] = "default"
+        await resources.create(REPLICA_SETS, item, WriteOptions())
+        running = Running(counting, resources, feeds, clock)
+        tasks = [group.create_task(feeds.run()), group.create_task(running.run())]
+        cache = feeds.of(PODS).cache
+
+        async def settle() -> int:
+            """Let the controller do all that is due, and return the number of its plans."""
+            before = -1
+            while before != counting.plans:
+                before = counting.plans
+                await clock.advance(1)
+                await cache.wait_until(Revision(await resources.revision()))
+                for _ in range(100):
+                    await asyncio.sleep(0)
+            return counting.plans
+
+        async with asyncio.timeout(30):
+            while len(cache) < 200:
+                await settle()
+        before = await settle()
+        for entry in list(cache.entries()):
+            place = PODS.identity(entry.row.key)
+            status = WriteOptions(subresource="status")
+            await resources.update(PODS, place, partial(with_phase, "Running"), status)
+        assert await settle() - before < 10
+        for task in tasks:
+            task.cancel()
+
+
+def with_phase(phase: str, pod: Object) -> Object:
+    return {**pod, "status": {**pod["status"], "phase": phase}}

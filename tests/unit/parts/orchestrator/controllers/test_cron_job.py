@@ -1,0 +1,115 @@
+"""CronJobs create one Job for each time."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
+from tests.support.controllers import world_of
+
+from decube.parts.orchestrator.controllers.cron_job import SCHEDULED, CronJobs
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan, Remove
+from decube.parts.orchestrator.model.metadata import controller_reference
+from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
+
+Object = dict[str, Any]
+NOW = datetime(2026, 1, 1, 10, 2, 30, tzinfo=UTC)
+MINUTE = int(NOW.timestamp()) // 60
+
+
+def cron_job(**spec: object) -> Object:
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"template": {"spec": {}}}}
+    metadata = {"name": "c", "namespace": "default", "uid": "c"}
+    return {
+        "apiVersion": "batch/v1",
+        "kind": "CronJob",
+        "metadata": {**metadata, "creationTimestamp": "2026-01-01T09:00:00Z"},
+        "spec": {"schedule": "* * * * *", "jobTemplate": template, **spec},
+    }
+
+
+def job(owner: Object, minute: int, end: str = "") -> Object:
+    name = f"c-{MINUTE + minute}"
+    time = datetime.fromtimestamp((MINUTE + minute) * 60, UTC).isoformat()
+    moment = {"lastTransitionTime": "2026-01-01T10:01:00Z", "status": "True"}
+    return {
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": {
+            "name": name,
+            "namespace": "default",
+            "uid": name,
+            "annotations": {SCHEDULED: time},
+            "ownerReferences": [controller_reference(owner)],
+        },
+        "spec": {},
+        "status": {"conditions": [{"type": end, **moment}] if end else []},
+    }
+
+
+def plan(item: Object, *jobs: Object) -> Plan:
+    """Return the plan after the status is up to date."""
+    world = world_of(NOW, item, *jobs)
+    found = CronJobs().plan(item, world)
+    if found.steps and isinstance(found.steps[0], Change):
+        found = CronJobs().plan(found.steps[0].change(item), world)
+    return found
+
+
+def names(found: Plan, kind: type[Create | Remove]) -> list[str]:
+    steps = [step for step in found.steps if isinstance(step, kind)]
+    return [
+        step.item["metadata"]["name"] if isinstance(step, Create) else step.name for step in steps
+    ]  # type: ignore[index]
+
+
+def test_only_the_latest_missed_time_is_made_up_for() -> None:
+    found = plan(cron_job())
+    (created,) = (step.item for step in found.steps if isinstance(step, Create))
+    assert created["metadata"]["name"] == f"c-{MINUTE}"
+    assert created["metadata"]["annotations"] == {SCHEDULED: "2026-01-01T10:02:00Z"}
+    assert found.requeue_after_s == 30
+
+
+def test_a_time_has_one_job() -> None:
+    item = cron_job()
+    assert not plan(item, job(item, 0)).steps
+
+
+@pytest.mark.parametrize(
+    ("policy", "created", "removed"), [("Allow", 1, 0), ("Forbid", 0, 0), ("Replace", 1, 1)]
+)
+def test_a_job_that_still_runs(policy: str, created: int, removed: int) -> None:
+    item = cron_job(concurrencyPolicy=policy)
+    found = plan(item, job(item, -1))
+    assert (len(names(found, Create)), len(names(found, Remove))) == (created, removed)
+
+
+def test_a_job_does_not_start_after_its_deadline() -> None:
+    assert names(plan(cron_job(startingDeadlineSeconds=40)), Create)
+    assert not plan(cron_job(startingDeadlineSeconds=20)).steps
+
+
+def test_the_history_is_limited() -> None:
+    item = cron_job(successfulJobsHistoryLimit=1, failedJobsHistoryLimit=0, suspend=True)
+    jobs = job(item, -3, "Complete"), job(item, -2, "Complete"), job(item, -1, "Failed")
+    assert names(plan(item, *jobs), Remove) == [f"c-{MINUTE - 3}", f"c-{MINUTE - 1}"]
+
+
+def test_times_are_those_of_the_time_zone() -> None:
+    item = cron_job(schedule="30 15 * * *", timeZone="Asia/Kolkata")
+    (created,) = (step.item for step in plan(item).steps if isinstance(step, Create))
+    assert created["metadata"]["annotations"] == {SCHEDULED: "2026-01-01T15:30:00+05:30"}
+
+
+@pytest.mark.parametrize("day", ["2027-04-04", "2027-10-03"])
+def test_a_half_hour_clock_change_loses_no_jobs(day: str) -> None:
+    """The Jobs from 9:00 to 9:20 were skipped on these days."""
+    zone = "Australia/Lord_Howe"
+    midnight = datetime.fromisoformat(day).replace(tzinfo=ZoneInfo(zone))
+    start, nine = midnight.astimezone(UTC), midnight.replace(hour=9).astimezone(UTC)
+    schedule = Schedule("*/10 9 * * *", zone)
+    assert schedule.next(start, start) == nine
+    assert schedule.latest(start, nine + timedelta(minutes=5)) == nine

@@ -1,0 +1,171 @@
+"""Each plan for a Deployment is one step of its update."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+from tests.support.controllers import world_of
+
+from decube.parts.orchestrator.controllers.deployment.controller import Deployments
+from decube.parts.orchestrator.controllers.deployment.replica_sets import (
+    DESIRED,
+    MAX,
+    REVISION,
+    new_set,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan
+from decube.parts.orchestrator.model.metadata import controller_reference
+
+Object = dict[str, Any]
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+def deployment(replicas: int = 10, image: str = "web:2", **spec: object) -> Object:
+    rolling = {"maxSurge": 3, "maxUnavailable": 2}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "web", "namespace": "default", "uid": "d", "generation": 1},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": {"app": "web"}},
+            "strategy": {"type": "RollingUpdate", "rollingUpdate": rolling},
+            "revisionHistoryLimit": 1,
+            "progressDeadlineSeconds": 600,
+            "template": {
+                "metadata": {"labels": {"app": "web"}},
+                "spec": {"containers": [{"name": "web", "image": image}]},
+            },
+            **spec,
+        },
+    }
+
+
+def replica_set(owner: Object, size: int, available: int, revision: int) -> Object:
+    """Return the ReplicaSet of a Deployment's template."""
+    item = new_set(owner)
+    wanted = owner["spec"]["replicas"]
+    numbers = {DESIRED: f"{wanted}", MAX: f"{wanted + 3}", REVISION: f"{revision}"}
+    item["metadata"] |= {
+        "uid": item["metadata"]["name"],
+        "generation": 1,
+        "creationTimestamp": f"2026-01-01T00:00:{revision:02}Z",
+        "ownerReferences": [controller_reference(owner)],
+        "annotations": numbers,
+    }
+    item["spec"]["replicas"] = size
+    status = {"replicas": size, "readyReplicas": available, "availableReplicas": available}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "ReplicaSet",
+        **item,
+        "status": {**status, "observedGeneration": 1},
+    }
+
+
+def sizes(plan: Plan, *sets: Object) -> list[int]:
+    """Return the sizes of ReplicaSets after a plan."""
+    found = {item["metadata"]["name"]: item for item in sets}
+    for step in plan.steps:
+        if isinstance(step, Change) and step.name in found:
+            found[step.name] = step.change(found[step.name])
+    return [found[item["metadata"]["name"]]["spec"]["replicas"] for item in sets]
+
+
+def plan(item: Object, *sets: Object, now: datetime = NOW) -> Plan:
+    return Deployments().plan(item, world_of(now, item, *sets))
+
+
+def status_after(found: Plan, item: Object) -> Object:
+    """Return the status that a plan writes."""
+    changes = [one for one in found.steps if isinstance(one, Change) and one.subresource]
+    return changes[-1].change(item)["status"]
+
+
+def reason(status: Object) -> str:
+    return next(one["reason"] for one in status["conditions"] if one["type"] == "Progressing")
+
+
+def test_the_first_plan_creates_a_replica_set_with_all_pods() -> None:
+    item = deployment()
+    found = plan(item)
+    (created,) = (step.item for step in found.steps if isinstance(step, Create))
+    assert created["spec"]["replicas"] == 10
+    assert created["metadata"]["annotations"] == {DESIRED: "10", MAX: "13", REVISION: "1"}
+    assert reason(status_after(found, item)) == "NewReplicaSetCreated"
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "after"),
+    [
+        pytest.param((10, 10), (0, 0), [10, 3], id="start as many as maxSurge allows"),
+        pytest.param((10, 10), (3, 0), [8, 3], id="stop as many as maxUnavailable allows"),
+        pytest.param((8, 8), (5, 0), [8, 5], id="wait for new pods that do not start"),
+        pytest.param((8, 7), (5, 0), [8, 5], id="wait also if an old pod stops to work"),
+        pytest.param((8, 8), (5, 5), [3, 5], id="stop old pods as new ones start"),
+        pytest.param((8, 4), (5, 5), [3, 5], id="stop old pods that do not work as well"),
+        pytest.param((8, 10), (5, 2), [6, 5], id="pods that are already ending do not count"),
+    ],
+)
+def test_an_update_goes_on_step_by_step(
+    old: tuple[int, int], new: tuple[int, int], after: list[int]
+) -> None:
+    item = deployment()
+    sets = replica_set(deployment(image="web:1"), *old, 1), replica_set(item, *new, 2)
+    assert sizes(plan(item, *sets), *sets) == after
+
+
+def test_a_new_size_during_an_update_is_distributed_in_proportion() -> None:
+    before, item = deployment(), deployment(20)
+    sets = replica_set(deployment(image="web:1"), 8, 8, 1), replica_set(before, 5, 0, 2)
+    assert sizes(plan(item, *sets), *sets) == [14, 9]
+
+
+def test_a_paused_update_only_takes_a_new_size() -> None:
+    item = deployment(4, paused=True)
+    old = replica_set(deployment(10, "web:1"), 10, 10, 1)
+    found = plan(item, old)
+    assert sizes(found, old) == [4]
+    assert reason(status_after(found, item)) == "DeploymentPaused"
+
+
+def test_an_old_template_gets_the_newest_revision() -> None:
+    item = deployment(image="web:1")
+    sets = replica_set(item, 0, 0, 1), replica_set(deployment(), 10, 10, 2)
+    change = next(one for one in plan(item, *sets).steps if one.name == sets[0]["metadata"]["name"])
+    annotations = change.change(sets[0])["metadata"]["annotations"]
+    assert annotations[REVISION] == "3"
+    assert annotations["deployment.kubernetes.io/revision-history"] == "1"
+
+
+def test_an_update_without_progress_fails_after_its_deadline() -> None:
+    item = deployment()
+    found = replica_set(item, 10, 8, 1)
+    item["status"] = status_after(plan(item, found), item)
+    assert plan(item, found).requeue_after_s == 601
+    late = plan(item, found, now=NOW + timedelta(seconds=601))
+    assert reason(status_after(late, item)) == "ProgressDeadlineExceeded"
+
+
+def test_a_name_that_another_template_has_is_avoided() -> None:
+    item = deployment()
+    other = replica_set(item, 0, 0, 1)
+    other["metadata"] |= {"ownerReferences": [], "labels": {}}
+    item["status"] = status_after(plan(item, other), item)
+    assert item["status"] == {"collisionCount": 1}
+    assert any(isinstance(step, Create) for step in plan(item, other).steps)
+
+
+def test_a_complete_update_changes_nothing_and_removes_the_oldest_revision() -> None:
+    item = deployment()
+    sets = [replica_set(deployment(image=f"web:{n}"), 0, 0, n) for n in (4, 5)]
+    sets.append(replica_set(item, 10, 10, 6))
+    for _ in range(2):
+        found = plan(item, *sets)
+        for step in found.steps:
+            if isinstance(step, Change) and step.subresource:
+                item = step.change(item)
+    assert [step.name for step in found.steps] == [sets[0]["metadata"]["name"]]
+    assert not plan(item, *sets[1:]).steps

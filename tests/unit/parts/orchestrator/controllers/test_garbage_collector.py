@@ -1,0 +1,117 @@
+"""What happens to objects whose owners are deleted."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.controllers.garbage_collector.controller import GarbageCollection
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Remove
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.relations import Relations
+from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.service import Registry
+from decube.store.types import Put, Revision, Txn
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.controllers.runtime.plan import Step
+
+MAPS = kind_of("v1", "ConfigMap")
+DELETED = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}
+
+
+def item(name: str, *owners: str, **metadata: object) -> dict[str, Any]:
+    references = [
+        {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "name": one,
+            "uid": one,
+            "blockOwnerDeletion": True,
+        }
+        for one in owners
+    ]
+    own = {"name": name, "namespace": "default", "uid": name, "ownerReferences": references}
+    return {"metadata": {**own, **metadata}}
+
+
+@asynccontextmanager
+async def relations(*items: dict[str, Any]) -> AsyncIterator[Relations]:
+    async with embedded() as store:
+        puts = [Put(key(one["metadata"]["name"]), encode(MAPS, one)) for one in items]
+        await store.txn(Txn(success=tuple(puts)))
+        found = Relations(store)
+        running = asyncio.create_task(found.run())
+        await found.wait_until(Revision(1))
+        yield found
+        running.cancel()
+
+
+def key(name: str) -> bytes:
+    return MAPS.key("default", name)
+
+
+async def planned(name: str, *items: dict[str, Any]) -> list[Step]:
+    async with relations(*items) as found:
+        entry = found.get(key(name))
+        assert entry is not None
+        return plan(entry, found)
+
+
+async def test_an_object_without_its_owner_is_deleted() -> None:
+    (step,) = await planned("a", item("a", "gone"))
+    assert isinstance(step, Remove)
+    assert (step.name, step.policy) == ("a", "Background")
+
+
+async def test_an_owner_with_the_same_name_but_another_id_does_not_count() -> None:
+    (step,) = await planned("a", item("a", "b"), item("b", uid="other"))
+    assert isinstance(step, Remove)
+
+
+async def test_an_owner_of_an_unknown_kind_keeps_its_objects() -> None:
+    one = item("a", "b")
+    one["metadata"]["ownerReferences"][0]["kind"] = "Unknown"
+    assert not await planned("a", one)
+
+
+async def test_only_the_references_to_owners_that_are_gone_are_removed() -> None:
+    one = item("a", "b", "gone")
+    (step,) = await planned("a", one, item("b"))
+    assert isinstance(step, Change)
+    assert step.change(one)["metadata"]["ownerReferences"] == one["metadata"]["ownerReferences"][:1]
+
+
+async def test_objects_that_own_each_other_do_not_wait_forever() -> None:
+    """Deleted in the foreground, each would wait for the end of the other."""
+    waiting = item("a", "b", finalizers=["foregroundDeletion"], **DELETED)
+    other = item("b", "a")
+    (step,) = await planned("b", waiting, other)
+    assert isinstance(step, Change)
+    changed = step.change(other)
+    assert not changed["metadata"]["ownerReferences"][0]["blockOwnerDeletion"]
+    (step,) = await planned("b", waiting, changed)
+    assert isinstance(step, Remove)
+    assert step.policy == "Foreground"
+
+
+async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> None:
+    """It stayed forever, as did an owner that waited for its end."""
+    async with embedded() as store:
+        one, clock = item("a", "gone"), ManualClock()
+        await store.txn(Txn(success=(Put(key("a"), encode(MAPS, one)),)))
+        known = Relations(store)
+        running = asyncio.create_task(known.run())
+        await known.wait_until(Revision(1))
+        running.cancel()  # it does not learn of the change
+        await store.txn(Txn(success=(Put(key("a"), encode(MAPS, {**one, "data": {"b": "c"}})),)))
+        resources = Registry(store, clock, SequentialIds())
+        assert await GarbageCollection(resources, known, clock)._reconcile(key("a")) is not None

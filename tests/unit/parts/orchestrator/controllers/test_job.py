@@ -1,0 +1,182 @@
+"""How Jobs count their pods, and what failures mean."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+from tests.support.controllers import world_of
+
+from decube.parts.orchestrator.controllers.finished_job_pods import FinishedJobPods
+from decube.parts.orchestrator.controllers.job.controller import Jobs
+from decube.parts.orchestrator.controllers.job.failure_policy import judge
+from decube.parts.orchestrator.controllers.job.tracking import FAILURES, FINALIZER
+from decube.parts.orchestrator.controllers.job_indexes import INDEX, write_indexes
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan
+from decube.parts.orchestrator.model.metadata import controller_reference
+from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
+
+Object = dict[str, Any]
+NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
+
+
+def job(status: Object | None = None, **spec: object) -> Object:
+    return {
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": {"name": "a", "namespace": "default", "uid": "j", "generation": 1},
+        "spec": {
+            "completions": 3,
+            "parallelism": 3,
+            "backoffLimit": 6,
+            "selector": {"matchLabels": {"job": "a"}},
+            "template": {"metadata": {"labels": {"job": "a"}}, "spec": {"containers": []}},
+            **spec,
+        },
+        "status": {"startTime": "2026-01-01T00:00:00Z", **(status or {})},
+    }
+
+
+def pod(owner: Object, name: str, phase: str, *, ended_s: int = 0, **notes: str) -> Object:
+    ended = (datetime(2026, 1, 1, tzinfo=UTC) + timedelta(seconds=ended_s)).isoformat()
+    state = {"terminated": {"exitCode": int(phase == "Failed"), "finishedAt": ended}}
+    status: Object = {"phase": phase}
+    if phase in ("Failed", "Succeeded"):
+        status["containerStatuses"] = [{"name": "a", "state": state}]
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": name,
+            "namespace": "default",
+            "uid": name,
+            "labels": {"job": "a"},
+            "annotations": notes,
+            "finalizers": [FINALIZER],
+            "creationTimestamp": "2026-01-01T00:00:00Z",
+            "ownerReferences": [controller_reference(owner)],
+        },
+        "spec": {"containers": [{"name": "a"}]},
+        "status": status,
+    }
+
+
+def plan(item: Object, *pods: Object) -> Plan:
+    return Jobs().plan(item, world_of(NOW, item, *pods))
+
+
+def next_status(found: Plan, item: Object) -> Object:
+    (change,) = (one for one in found.steps if isinstance(one, Change) and one.subresource)
+    status: Object = change.change(item)["status"]
+    return status
+
+
+def created(found: Plan) -> list[Object]:
+    creations = (step for step in found.steps if isinstance(step, Create))
+    return [step.item for step in creations for _ in range(step.copies)]
+
+
+def released(found: Plan) -> list[str]:
+    return [one.name for one in found.steps if isinstance(one, Change) and not one.subresource]
+
+
+def test_a_pod_is_listed_then_released_then_counted() -> None:
+    item = job()
+    ended = pod(item, "p", "Succeeded")
+    first = plan(item, ended)
+    item["status"] = next_status(first, item)
+    assert (released(first), len(created(first))) == ([], 2)
+    assert item["status"]["uncountedTerminatedPods"] == {"succeeded": ["p"]}
+    assert released(plan(item, ended)) == ["p"]
+    last = next_status(plan(item), item)
+    assert (last["succeeded"], last["uncountedTerminatedPods"]) == (1, {})
+
+
+def test_the_next_try_waits_twice_as_long_after_each_failure() -> None:
+    item = job(completions=1, parallelism=1)
+    pods = [pod(item, f"p{second}", "Failed", ended_s=second) for second in (0, 30, 50)]
+    assert not created(plan(item, *pods))
+    assert plan(item, *pods).requeue_after_s == 30
+    success = pod(item, "s", "Succeeded", ended_s=55)
+    assert plan(job(completions=2), *pods, success).requeue_after_s is None
+
+
+def test_with_a_limit_for_each_index_only_that_index_fails() -> None:
+    item = job(completionMode="Indexed", backoffLimitPerIndex=1, backoffLimit=100)
+    again = pod(item, "p0", "Failed", **{INDEX: "0", FAILURES: "0"})
+    last = pod(item, "p1", "Failed", **{INDEX: "1", FAILURES: "1"})
+    found = plan(item, again, last)
+    assert next_status(found, item)["failedIndexes"] == "1"
+    notes = [one["metadata"]["annotations"] for one in created(found)]
+    assert notes == [{INDEX: "0", FAILURES: "1"}, {INDEX: "2", FAILURES: "0"}]
+
+
+def test_a_job_fails_at_its_deadline() -> None:
+    item = job(activeDeadlineSeconds=90)
+    runs = [pod(item, f"p{number}", "Running") for number in range(3)]
+    assert plan(item, *runs).requeue_after_s == 30
+    late = job(activeDeadlineSeconds=60)
+    (condition,) = next_status(plan(late, *runs), late)["conditions"]
+    assert (condition["type"], condition["reason"]) == ("FailureTarget", "DeadlineExceeded")
+
+
+@pytest.mark.parametrize(
+    ("text", "indexes"),
+    [("", set()), ("0", {0}), ("1,2", {1, 2}), ("1,3-5,7", {1, 3, 4, 5, 7})],
+)
+def test_indexes_have_a_short_form(text: str, indexes: set[int]) -> None:
+    assert write_indexes(indexes) == text
+    assert read_indexes(text, 100) == indexes
+
+
+@pytest.mark.parametrize(
+    ("rule", "counts", "message"),
+    [
+        ({"action": "Ignore", "onExitCodes": {"operator": "In", "values": [1]}}, False, ""),
+        ({"action": "Ignore", "onExitCodes": {"operator": "NotIn", "values": [1]}}, True, ""),
+        (
+            {"action": "FailJob", "onExitCodes": {"operator": "In", "values": [1]}},
+            True,
+            (
+                "Container a for pod default/p failed with exit code 1 matching FailJob rule "
+                "at index 0"
+            ),
+        ),
+    ],
+)
+def test_the_first_rule_that_matches_decides(rule: Object, counts: bool, message: str) -> None:  # noqa: FBT001
+    verdict = judge({"rules": [rule]}, pod(job(), "p", "Failed"))
+    assert (verdict.counts, verdict.job_message) == (counts, message)
+
+
+def changed(found: Plan, item: Object) -> Object:
+    """Return the metadata of an object after the plan's first change."""
+    change = next(one for one in found.steps if isinstance(one, Change))
+    metadata: Object = change.change(deepcopy(item))["metadata"]
+    return metadata
+
+
+def test_a_pod_without_an_owner_can_be_deleted() -> None:
+    """A pod that its Job had released kept the finalizer, and its namespace was never gone."""
+    owned = pod(job(), "p", "Running")
+    alone = deepcopy(owned)
+    del alone["metadata"]["ownerReferences"]
+    found = FinishedJobPods().plan(alone, world_of(NOW, alone))
+    assert changed(found, alone)["finalizers"] == []
+    assert changed(found, owned) == owned["metadata"]
+
+
+def test_a_pod_is_tracked_as_long_as_it_belongs_to_the_job() -> None:
+    """An adopted pod was not counted, because it had no finalizer."""
+    item = job()
+    other = pod(item, "p", "Running")
+    other["metadata"]["labels"] = {}
+    released = changed(plan(item, other), other)
+    assert (released["ownerReferences"], released["finalizers"]) == ([], [])
+    free = pod(item, "p", "Running")
+    free["metadata"] |= {"ownerReferences": [], "finalizers": []}
+    adopted = changed(plan(item, free), free)
+    assert adopted["ownerReferences"] == [controller_reference(item)]
+    assert adopted["finalizers"] == [FINALIZER]

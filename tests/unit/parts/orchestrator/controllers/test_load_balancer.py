@@ -1,0 +1,86 @@
+"""Services of the type LoadBalancer have the addresses of the nodes that lead to them."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from tests.support.controllers import world_of
+
+from decube.parts.orchestrator.controllers.load_balancer import LoadBalancers
+from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, Change
+
+Object = dict[str, Any]
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+def service(*addresses: str, manager: str = MANAGER, **spec: object) -> Object:
+    balancer = {"ingress": [{"ip": one} for one in addresses]} if addresses else {}
+    written = {"manager": manager, "fieldsV1": {"f:status": {"f:loadBalancer": {}}}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {
+            "namespace": "default",
+            "name": "web",
+            "uid": "s",
+            "managedFields": [written] if addresses else [],
+        },
+        "spec": {"type": "LoadBalancer", "externalTrafficPolicy": "Cluster", **spec},
+        "status": {"loadBalancer": balancer},
+    }
+
+
+def node(name: str, address: str, *taints: str, **labels: str) -> Object:
+    return {
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {"name": name, "labels": labels},
+        "spec": {"taints": [{"key": f"node.kubernetes.io/{key}"} for key in taints]},
+        "status": {"addresses": [{"type": "InternalIP", "address": address}]},
+    }
+
+
+def addresses(item: Object, *others: Object) -> list[str]:
+    """Return the addresses after the plan."""
+    for step in LoadBalancers().plan(item, world_of(NOW, item, *others)).steps:
+        assert isinstance(step, Change)
+        item = step.change(item)
+    return [one["ip"] for one in item["status"]["loadBalancer"].get("ingress", ())]
+
+
+def test_all_nodes_that_work_pass_connections_on() -> None:
+    nodes = node("a", "10.0.0.2"), node("b", "10.0.0.1"), node("c", "10.0.0.3", "unreachable")
+    assert addresses(service(), *nodes) == ["10.0.0.1", "10.0.0.2"]
+    assert addresses(service("10.0.0.3"), nodes[2]) == []
+
+
+def test_only_nodes_with_endpoints_serve_local_traffic() -> None:
+    endpoints = [
+        {"addresses": ["10.240.0.1"], "conditions": {"ready": True}, "nodeName": "a"},
+        {"addresses": ["10.240.1.1"], "conditions": {"ready": False}, "nodeName": "b"},
+    ]
+    part = {
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "metadata": {
+            "namespace": "default",
+            "name": "web-1",
+            "labels": {"kubernetes.io/service-name": "web"},
+        },
+        "endpoints": endpoints,
+    }
+    nodes = node("a", "10.0.0.1"), node("b", "10.0.0.2")
+    assert addresses(service(externalTrafficPolicy="Local"), part, *nodes) == ["10.0.0.1"]
+
+
+@pytest.mark.parametrize(
+    "item",
+    [
+        pytest.param(service("192.0.2.1", manager="speaker"), id="it has written its address"),
+        pytest.param(service("192.0.2.1", loadBalancerClass="example.com/one"), id="by its class"),
+    ],
+)
+def test_the_addresses_of_another_program_stay(item: Object) -> None:
+    assert addresses(item, node("a", "10.0.0.1")) == ["192.0.2.1"]

@@ -1,0 +1,36 @@
+"""ReplicationControllers keep pods like ReplicaSets."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+from tests.support.controllers import world_of
+
+from decube.parts.orchestrator.controllers.replication_controllers import ReplicationControllers
+from decube.parts.orchestrator.controllers.runtime.plan import Create
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+CONTROLLER: dict[str, Any] = {
+    "apiVersion": "v1",
+    "kind": "ReplicationController",
+    "metadata": {"name": "web", "namespace": "default", "uid": "r", "generation": 1},
+    "spec": {
+        "replicas": 2,
+        "selector": {"app": "web"},
+        "template": {"metadata": {"labels": {"app": "web"}}, "spec": {}},
+    },
+}
+
+
+def test_missing_pods_are_created() -> None:
+    """No controller ran them, so a ReplicationController never had pods."""
+    steps = ReplicationControllers().plan(CONTROLLER, world_of(NOW, CONTROLLER)).steps
+    assert sum(step.copies for step in steps if isinstance(step, Create)) == 2
+
+
+def test_the_status_has_only_its_own_fields() -> None:
+    """A field that is not stored would differ always, and be written again and again."""
+    item = {**CONTROLLER, "spec": {**CONTROLLER["spec"], "replicas": 0}}
+    item["status"] = {"replicas": 0, "observedGeneration": 1}
+    assert not ReplicationControllers().plan(item, world_of(NOW, item)).steps

@@ -1,0 +1,161 @@
+"""The next steps of StatefulSets, DaemonSets and budgets."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from tests.support.controllers import world_of
+
+from decube.parts.orchestrator.controllers.daemon_set.placement import Fit, Places
+from decube.parts.orchestrator.controllers.daemon_set.rollout import Daemons
+from decube.parts.orchestrator.controllers.disruption import DisruptionBudgets
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Remove
+from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSets
+from decube.parts.orchestrator.controllers.workloads.history import HASH, History
+from decube.parts.orchestrator.model.metadata import controller_reference
+
+Object = dict[str, Any]
+NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
+READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+
+
+def stateful_set(**spec: object) -> Object:
+    rolling = {"partition": 0, "maxUnavailable": 1}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "StatefulSet",
+        "metadata": {"name": "db", "namespace": "default", "uid": "s", "generation": 1},
+        "spec": {
+            "replicas": 3,
+            "selector": {"matchLabels": {"app": "db"}},
+            "podManagementPolicy": "OrderedReady",
+            "revisionHistoryLimit": 10,
+            "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": rolling},
+            "template": {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": []}},
+            **spec,
+        },
+    }
+
+
+def pod(name: str, *, ready: bool = True, owner: Object | None = None, mark: str = "old") -> Object:
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": name,
+            "namespace": "default",
+            "uid": name,
+            "labels": {"app": "db", HASH: mark},
+            "creationTimestamp": "2026-01-01T00:00:00Z",
+            "ownerReferences": [controller_reference(owner)] if owner else [],
+        },
+        "spec": {"containers": [{"name": "db"}], "nodeName": name},
+        "status": READY if ready else {"phase": "Running"},
+    }
+
+
+@pytest.mark.parametrize(
+    ("policy", "ready", "started", "ended"),
+    [
+        pytest.param("OrderedReady", "", ["db-0"], [], id="the first one alone"),
+        pytest.param("OrderedReady", "0", ["db-1"], [], id="then the next"),
+        pytest.param("OrderedReady", "012", [], ["db-2"], id="an update begins with the last"),
+        pytest.param("Parallel", "", ["db-0", "db-1", "db-2"], [], id="all at once"),
+    ],
+)
+def test_pods_start_in_order(policy: str, ready: str, started: list[str], ended: list[str]) -> None:
+    item = stateful_set(podManagementPolicy=policy)
+    pods = [pod(f"db-{number}", owner=item) for number in ready]
+    steps = StatefulSets().plan(item, world_of(NOW, item, *pods)).steps
+    created = [one.item["metadata"] for one in steps if isinstance(one, Create)]  # type: ignore[misc]
+    assert [
+        one["name"] for one in created if one["name"].startswith("db-") and len(one["name"]) == 4
+    ] == started  # type: ignore[index]
+    assert [one.name for one in steps if isinstance(one, Remove)] == ended
+
+
+def test_a_pod_that_does_not_work_stops_an_ordered_update() -> None:
+    item = stateful_set()
+    pods = [pod(f"db-{number}", owner=item, ready=number != 1) for number in range(3)]
+    steps = StatefulSets().plan(item, world_of(NOW, item, *pods)).steps
+    assert not any(isinstance(one, Remove) for one in steps)
+
+
+def test_the_partition_keeps_the_first_pods() -> None:
+    rolling = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
+    item = stateful_set(updateStrategy=rolling)
+    pods = [pod(f"db-{number}", owner=item) for number in range(3)]
+    steps = StatefulSets().plan(item, world_of(NOW, item, *pods)).steps
+    assert not any(isinstance(one, Remove) for one in steps)
+
+
+def node(name: str, **spec: object) -> Object:
+    metadata = {"name": name, "labels": {"disk": name}}
+    return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
+
+
+@pytest.mark.parametrize(
+    ("taint", "fit"),
+    [
+        ({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}, Fit(True, True)),  # noqa: FBT003
+        ({"key": "gpu", "effect": "NoSchedule"}, Fit(False, True)),  # noqa: FBT003
+        ({"key": "gpu", "effect": "NoExecute"}, Fit(False, False)),  # noqa: FBT003
+    ],
+)
+def test_taints_keep_daemons_away(taint: Object, fit: Fit) -> None:
+    places = Places({"spec": {"nodeSelector": {"disk": "a"}}})
+    assert places.fit(node("a", taints=[taint])) == fit
+    assert places.fit(node("b")) == Fit(starts=False, stays=False)
+
+
+@pytest.mark.parametrize(
+    ("rolling", "ready", "starting", "ending"),
+    [
+        ({"maxUnavailable": 2}, 4, 0, 2),
+        ({"maxUnavailable": 2}, 3, 0, 2),
+        ({"maxUnavailable": 1}, 2, 0, 2),
+        ({"maxSurge": 1, "maxUnavailable": 0}, 4, 1, 0),
+    ],
+)
+def test_an_update_of_daemons_has_limits(
+    rolling: Object, ready: int, starting: int, ending: int
+) -> None:
+    names = "abcd"
+    pods = [pod(name, ready=number < ready) for number, name in enumerate(names)]
+    fits = {name: Fit(starts=True, stays=True) for name in names}
+    item = {"spec": {"updateStrategy": {"rollingUpdate": rolling}}}
+    daemons = Daemons(item, pods, fits, "new", NOW)
+    daemons.update()
+    assert (len(daemons.starting), len(daemons.ending)) == (starting, ending)
+
+
+def test_an_eviction_counts_until_its_pod_is_deleted() -> None:
+    item = {
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": {"name": "db", "namespace": "default", "uid": "b", "generation": 1},
+        "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "db"}}},
+        "status": {"disruptedPods": {"a": "2026-01-01T00:00:30Z", "b": "2025-12-31T00:00:00Z"}},
+    }
+    world = world_of(NOW, item, *map(pod, "abc"))
+    stored = world.get(DisruptionBudgets.kind, "default", "db")
+    assert stored is not None
+    found = DisruptionBudgets().plan(stored, world)
+    (change,) = (one for one in found.steps if isinstance(one, Change))
+    status = change.change(stored)["status"]
+    assert (status["currentHealthy"], status["disruptionsAllowed"]) == (2, 1)
+    assert (status["disruptedPods"], found.requeue_after_s) == ({"a": "2026-01-01T00:00:30Z"}, 91)
+    newer = {**stored, "metadata": {**stored["metadata"], "resourceVersion": "9"}}
+    assert change.change(newer) == newer
+
+
+def test_the_names_in_a_revision_are_sorted() -> None:
+    """Clients in Go compare its text with that of a template, and never found the current one."""
+    template = {"spec": {"containers": [{"name": "a", "image": "b"}]}, "metadata": {}}
+    item = stateful_set(template=template)
+    data = History(item, world_of(NOW, item)).current["data"]
+    assert data["spec"]["template"] == {"$patch": "replace", **template}
+    assert json.dumps(data) == json.dumps(data, sort_keys=True)

@@ -1,0 +1,99 @@
+"""Volumes of CSI drivers are attached to the nodes of their pods."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+from tests.support.controllers import world_of
+
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Remove
+from decube.parts.orchestrator.controllers.volumes.attach_detach import VolumeAttachments
+
+Object = dict[str, Any]
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+IN_USE = "kubernetes.io/csi/disks.example.com^disk-1"
+
+
+def item(version: str, kind: str, name: str, spec: Object, **more: object) -> Object:
+    namespace = {"namespace": "default"} if version == "v1" and kind != "Node" else {}
+    metadata = {"name": name, "uid": name, **namespace}
+    return {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec, **more}
+
+
+def volume(*modes: str) -> Object:
+    spec = {
+        "csi": {"driver": "disks.example.com", "volumeHandle": "disk-1"},
+        "claimRef": {"namespace": "default", "name": "data"},
+        "accessModes": modes or ("ReadWriteOnce",),
+    }
+    found = item("v1", "PersistentVolume", "pv", spec)
+    del found["metadata"]["namespace"]
+    return found
+
+
+def pod(name: str, node: str, phase: str = "Running") -> Object:
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    spec = {"nodeName": node, "volumes": volumes}
+    return item("v1", "Pod", name, spec, status={"phase": phase})
+
+
+def attachment(node: str) -> Object:
+    spec = {"attacher": "disks.example.com", "nodeName": node}
+    spec["source"] = {"persistentVolumeName": "pv"}  # type: ignore[assignment]
+    return item("storage.k8s.io/v1", "VolumeAttachment", f"to-{node}", spec)
+
+
+def node(name: str, *, ready: str = "True", since_s: int = 0, taint: str = "") -> Object:
+    time = rfc3339(NOW - timedelta(seconds=since_s))
+    condition = {"type": "Ready", "status": ready, "lastTransitionTime": time}
+    status = {"conditions": [condition], "volumesInUse": [IN_USE]}
+    return item("v1", "Node", name, {"taints": [{"key": taint}] if taint else []}, status=status)
+
+
+def steps(planned: Object, *others: Object) -> list[str]:
+    """Return what the plan does: `+node` for each new attachment, `-name` for each deleted one."""
+    found = []
+    for step in VolumeAttachments().plan(planned, world_of(NOW, planned, *others)).steps:
+        if isinstance(step, Create):
+            found.append(f"+{step.item['spec']['nodeName']}")
+        else:
+            assert isinstance(step, Remove)
+            found.append(f"-{step.name}")
+    return found
+
+
+def test_a_volume_follows_its_pod() -> None:
+    assert steps(volume(), pod("web", "a")) == ["+a"]
+    assert steps(volume(), pod("web", "a"), attachment("a")) == []
+    assert steps(volume(), pod("web", "a", "Succeeded"), attachment("a")) == ["-to-a"]
+    assert steps(volume(), attachment("a")) == ["-to-a"]
+
+
+def test_a_volume_for_one_node_moves_only_after_it_is_free() -> None:
+    assert steps(volume(), pod("new", "b"), attachment("a"), node("a")) == []
+    assert steps(volume(), pod("one", "a"), pod("two", "b")) == ["+a"]
+    assert steps(volume("ReadWriteMany"), pod("one", "a"), pod("two", "b")) == ["+a", "+b"]
+
+
+def test_some_drivers_need_no_attachments() -> None:
+    driver = item("storage.k8s.io/v1", "CSIDriver", "disks.example.com", {"attachRequired": False})
+    assert steps(volume(), pod("web", "a"), driver) == []
+
+
+@pytest.mark.parametrize(
+    ("holder", "expected"),
+    [
+        pytest.param(node("a"), [], id="mounted"),
+        pytest.param(node("a", ready="Unknown", since_s=300), [], id="silent for five minutes"),
+        pytest.param(node("a", ready="Unknown", since_s=400), ["-to-a"], id="silent for longer"),
+        pytest.param(
+            node("a", taint="node.kubernetes.io/out-of-service"), ["-to-a"], id="out of service"
+        ),
+    ],
+)
+def test_a_mounted_volume_stays_attached(holder: Object, expected: list[str]) -> None:
+    """Its node still writes to it, until it is certainly gone."""
+    assert steps(volume(), attachment("a"), holder) == expected

@@ -1,0 +1,138 @@
+"""Claims get the volumes that suit them, step by step."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+from tests.support.controllers import world_of
+
+from decube.parts.orchestrator.controllers.runtime.plan import Change, Plan
+from decube.parts.orchestrator.controllers.volumes.binding import ClaimBinding, VolumePhases
+
+Object = dict[str, Any]
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+def volume(name: str, size: str = "1Gi", **spec: Any) -> Object:  # noqa: ANN401
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {"name": name, "uid": name, "labels": {"name": name}},
+        "spec": {
+            "capacity": {"storage": size},
+            "accessModes": ["ReadWriteOnce"],
+            "volumeMode": "Filesystem",
+            "persistentVolumeReclaimPolicy": "Retain",
+            **spec,
+        },
+        "status": {"phase": "Available"},
+    }
+
+
+def claim(**spec: Any) -> Object:  # noqa: ANN401
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "data", "namespace": "default", "uid": "c", "resourceVersion": "1"},
+        "spec": {
+            "resources": {"requests": {"storage": "1Gi"}},
+            "accessModes": ["ReadWriteOnce"],
+            "volumeMode": "Filesystem",
+            **spec,
+        },
+        "status": {"phase": "Pending"},
+    }
+
+
+def storage_class(**fields: str) -> Object:
+    head = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "fast"}}
+    return {**head, "provisioner": "example.com/disks", **fields}
+
+
+def plan(item: Object, *others: Object) -> Plan:
+    return ClaimBinding().plan(item, world_of(NOW, item, *others))
+
+
+def settle(*items: Object) -> dict[str, Object]:
+    """Do all plans until nothing changes."""
+    found = {item["metadata"]["name"]: item for item in items}
+    planners = {"PersistentVolumeClaim": ClaimBinding(), "PersistentVolume": VolumePhases()}
+    for _ in range(10):
+        steps = [
+            step
+            for item in found.values()
+            if item["kind"] in planners
+            for step in planners[item["kind"]].plan(item, world_of(NOW, *found.values())).steps
+        ]
+        if not steps:
+            return found
+        for step in steps:
+            assert isinstance(step, Change)
+            found[step.name] = step.change(found[step.name])
+    raise AssertionError("the plans have no end")
+
+
+def test_a_claim_gets_the_smallest_volume_that_suits() -> None:
+    volumes = (
+        volume("small", "500Mi"),
+        volume("large", "5Gi"),
+        volume("other", storageClassName="fast"),
+        volume("fits", "2Gi"),
+        volume("gone", claimRef={"namespace": "default", "name": "x", "uid": "x"}),
+    )
+    found = settle(claim(), *volumes)
+    assert found["data"]["spec"]["volumeName"] == "fits"
+    assert found["data"]["status"] == {
+        "phase": "Bound",
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": {"storage": "2Gi"},
+    }
+    phases = {name: item["status"]["phase"] for name, item in found.items()}
+    assert phases == {
+        "data": "Bound",
+        "fits": "Bound",
+        "small": "Available",
+        "large": "Available",
+        "other": "Available",
+        "gone": "Released",
+    }
+
+
+def test_a_selector_limits_the_volumes() -> None:
+    wanted = claim(selector={"matchLabels": {"name": "b"}})
+    assert settle(wanted, volume("a"), volume("b"))["data"]["spec"]["volumeName"] == "b"
+
+
+def test_a_reserved_volume_comes_first() -> None:
+    reserved = volume("kept", "9Gi", claimRef={"namespace": "default", "name": "data"})
+    assert settle(claim(), volume("a"), reserved)["data"]["spec"]["volumeName"] == "kept"
+
+
+def test_a_claim_waits_for_its_first_consumer() -> None:
+    wanted = claim(storageClassName="fast")
+    kind = storage_class(volumeBindingMode="WaitForFirstConsumer")
+    found = plan(wanted, kind, volume("a", storageClassName="fast"))
+    assert (found.steps, [note.reason for note in found.notes]) == ([], ["WaitForFirstConsumer"])
+
+
+def test_a_provisioner_learns_that_it_is_wanted() -> None:
+    found = plan(claim(storageClassName="fast"), storage_class())
+    (step,) = found.steps
+    assert isinstance(step, Change)
+    changed = step.change(claim(storageClassName="fast"))
+    name = "volume.kubernetes.io/storage-provisioner"
+    assert changed["metadata"]["annotations"][name] == "example.com/disks"
+    assert [note.reason for note in found.notes] == ["ExternalProvisioning"]
+
+
+def test_a_claim_without_its_volume_is_lost() -> None:
+    bound = settle(claim(), volume("a"))["data"]
+    assert settle(bound)["data"]["status"] == {"phase": "Lost"}
+
+
+def test_a_wanted_volume_must_suit() -> None:
+    found = plan(claim(volumeName="a"), volume("a", "1Mi"))
+    assert [note.message for note in found.notes] == [
+        'Cannot bind to requested volume "a": requested PV is too small'
+    ]

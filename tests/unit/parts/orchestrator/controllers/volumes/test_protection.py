@@ -1,0 +1,56 @@
+"""Deleted claims and volumes stay while they are used."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from tests.support.controllers import world_of
+from tests.support.stores import embedded
+
+from decube.parts.orchestrator.controllers.volumes.protection import (
+    ClaimProtection,
+    VolumeProtection,
+)
+from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
+
+
+def deleted(kind: str, finalizer: str, **fields: object) -> dict[str, Any]:
+    metadata = {
+        "name": "data",
+        "namespace": "default",
+        "uid": "1",
+        "deletionTimestamp": "2026-01-01T00:00:00Z",
+        "finalizers": [f"kubernetes.io/{finalizer}"],
+    }
+    return {"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields}
+
+
+@pytest.mark.parametrize(
+    ("volume", "node", "is_released"),
+    [(CLAIM, "node-1", False), (CLAIM, "", True), ({"emptyDir": {}}, "node-1", True)],
+)
+async def test_a_claim_stays_while_a_pod_on_a_node_uses_it(
+    volume: dict[str, Any], node: str, *, is_released: bool
+) -> None:
+    claim = deleted("PersistentVolumeClaim", "pvc-protection")
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "a", "namespace": "default", "uid": "2"},
+        "spec": {"nodeName": node, "volumes": [{"name": "x", **volume}]},
+    }
+    async with embedded() as store:
+        found = ClaimProtection(WatchCaches(store)).plan(claim, world_of(NOW, claim, pod))
+    assert bool(found.steps) is is_released
+
+
+@pytest.mark.parametrize(("phase", "is_released"), [("Bound", False), ("Released", True)])
+def test_a_volume_stays_while_a_claim_has_it(phase: str, *, is_released: bool) -> None:
+    volume = deleted("PersistentVolume", "pv-protection", status={"phase": phase})
+    found = VolumeProtection().plan(volume, world_of(NOW, volume))
+    assert bool(found.steps) is is_released
