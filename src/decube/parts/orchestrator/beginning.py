@@ -19,8 +19,8 @@ from decube.parts.orchestrator.model.kinds import (
     built_in_kinds,
     kind_of,
 )
+from decube.parts.orchestrator.model.networks import DNS_ADDRESS, NETWORK
 from decube.parts.orchestrator.registry.admission.priorities import BUILT_IN
-from decube.parts.orchestrator.registry.number_ranges import DNS_ADDRESS, NETWORK
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.records import namespaces_of_pods
 from decube.parts.orchestrator.registry.strategies.api_services import local_service

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.client.kubernetes.following import Follower
 from decube.client.kubernetes.objects import Resource
 from decube.client.kubernetes.sharing import SharedFollower
-from decube.parts.orchestrator.model.labels import SERVICE_NAME
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Collection

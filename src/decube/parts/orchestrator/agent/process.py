@@ -43,9 +43,9 @@ from decube.parts.orchestrator.agent.storage_limits import evict_beyond_limits
 from decube.parts.orchestrator.agent.streams.tasks import Tasks
 from decube.parts.orchestrator.agent.usage import report_usage
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
+from decube.parts.orchestrator.model.networks import DNS_ADDRESS
 from decube.parts.orchestrator.model.version import SERVED
 from decube.parts.orchestrator.node_problems import NodeProblems
-from decube.parts.orchestrator.registry.number_ranges import DNS_ADDRESS
 from decube.parts.orchestrator.services import ServiceObjects
 
 if TYPE_CHECKING:

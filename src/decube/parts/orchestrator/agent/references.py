@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import NotFound, Unavailable
-from decube.parts.orchestrator.model.provisioning import belongs_to
+from decube.parts.orchestrator.model.volumes import belongs_to
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

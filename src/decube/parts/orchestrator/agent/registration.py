@@ -13,7 +13,7 @@ from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.provisioning import OFFERS_LOCAL
+from decube.parts.orchestrator.model.volumes import OFFERS_LOCAL
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -13,8 +13,8 @@ from decube.parts.orchestrator.apiserver.proxying import Proxy, proxied_path
 from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.nodes import is_simulated
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.simulated import is_simulated
 
 if TYPE_CHECKING:
     from decube.access.users import User

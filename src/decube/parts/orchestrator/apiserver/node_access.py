@@ -19,8 +19,8 @@ from decube.parts.orchestrator.model.kinds import (
     VOLUME_ATTACHMENTS,
 )
 from decube.parts.orchestrator.model.local_volumes import NODE_LABEL
-from decube.parts.orchestrator.model.pod_references import needs_of
-from decube.parts.orchestrator.model.provisioning import belongs_to
+from decube.parts.orchestrator.model.pods import needs_of
+from decube.parts.orchestrator.model.volumes import belongs_to
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

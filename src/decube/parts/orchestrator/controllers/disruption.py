@@ -21,8 +21,7 @@ from decube.parts.orchestrator.model.kinds import (
     STATEFUL_SETS,
 )
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
-from decube.parts.orchestrator.model.pods import is_ready
-from decube.parts.orchestrator.registry.records import is_record
+from decube.parts.orchestrator.model.pods import is_ready, is_record
 from decube.parts.orchestrator.registry.scales import scale_of
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, Plan, change_of
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
-from decube.parts.orchestrator.model.labels import SERVICE_NAME
 from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY, TAINT_UNREACHABLE
 
 if TYPE_CHECKING:

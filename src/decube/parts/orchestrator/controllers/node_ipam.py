@@ -10,7 +10,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import OwnChanges
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, change_of
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.registry.number_ranges import POD_NETWORK
+from decube.parts.orchestrator.model.networks import POD_NETWORK
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.model.label_selector import read_selector
-from decube.parts.orchestrator.model.provisioning import class_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.volumes import class_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

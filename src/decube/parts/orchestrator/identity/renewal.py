@@ -16,7 +16,7 @@ from prometheus_client.registry import Collector
 
 from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.own_address import own_addresses, own_host_names
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS
+from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.serving.certificate import ServerCertificate
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.provisioning import LOCAL, MADE_BY
+from decube.parts.orchestrator.model.volumes import LOCAL, MADE_BY
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object

@@ -18,10 +18,10 @@ from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import POD_DISRUPTION_BUDGETS, PODS
 from decube.parts.orchestrator.model.nodes import ready_status
+from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.listing import ListQuery, read_page
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.records import is_record
 from decube.parts.orchestrator.registry.rows import decode
 from decube.parts.orchestrator.registry.selection import Selection
 from decube.parts.orchestrator.registry.unreadable import describe

@@ -27,11 +27,6 @@ PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
 _UPDATED: Final = "updateTimestamp"
 
 
-def is_record(pod: Object) -> bool:
-    """Return whether a pod has no containers."""
-    return not pod["spec"].get("containers")
-
-
 def show(pod: Object) -> None:
     """Change a stored pod to the form of the Kubernetes API, if it is a record."""
     spec, metadata = pod.setdefault("spec", {}), pod["metadata"]

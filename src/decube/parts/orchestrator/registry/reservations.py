@@ -19,19 +19,19 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import NODES, SERVICES
+from decube.parts.orchestrator.model.networks import ADDRESSES, PORTS
 from decube.parts.orchestrator.registry.address_objects import (
     address_key,
     put_address,
     used_addresses,
 )
-from decube.parts.orchestrator.registry.number_ranges import ADDRESSES, PORTS
 from decube.parts.orchestrator.registry.swapping import NOTHING, Besides, is_at
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.number_ranges import NumberRange
+    from decube.parts.orchestrator.model.networks import NumberRange
     from decube.store.protocol import Store
     from decube.store.types import Operation
 

@@ -16,6 +16,7 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.model.schema.reading import Unknown
 from decube.parts.orchestrator.registry import autoscaler_versions, event_versions, records
 from decube.parts.orchestrator.registry.unreadable import require_readable
@@ -60,7 +61,7 @@ def encode(kind: ResourceKind, item: Object, before: Object | None = None) -> by
 
 def encode_change(kind: ResourceKind, item: Object, row: KeyValue, now: str = "") -> bytes:
     """Return the new value of an object's row, which was written before."""
-    if kind.root == records.ROOT and records.is_record(item):
+    if kind.root == records.ROOT and is_record(item):
         return records.encode_record(item, row.value, now)
     if autoscaler_versions.is_older(kind):
         return encode(kind, item, msgspec.json.decode(row.value))

@@ -12,8 +12,8 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from decube.parts.orchestrator.model.provisioning import SELECTED_NODE
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.scheduler.new_volumes import allowed, with_storage
 from decube.parts.orchestrator.scheduler.requirements import meets
 from decube.parts.orchestrator.scheduler.volume_uses import Known, VolumeUses

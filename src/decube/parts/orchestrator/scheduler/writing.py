@@ -11,7 +11,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from decube.parts.orchestrator.model.provisioning import SELECTED_NODE
+from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, Update
 from decube.parts.orchestrator.registry.binding import bound, refusal
 from decube.parts.orchestrator.registry.event_recording import Event, Reference

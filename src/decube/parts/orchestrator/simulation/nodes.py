@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.model.nodes import PROVIDER
 from decube.parts.orchestrator.model.version import KUBERNETES
-from decube.parts.orchestrator.registry.simulated import PROVIDER
 
 if TYPE_CHECKING:
     from datetime import datetime

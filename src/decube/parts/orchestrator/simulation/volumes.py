@@ -14,7 +14,7 @@ import structlog
 from decube.client.kubernetes.following import Follower
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unauthenticated
-from decube.parts.orchestrator.model.provisioning import is_left, is_wanted, name_for, volume_for
+from decube.parts.orchestrator.model.volumes import is_left, is_wanted, name_for, volume_for
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

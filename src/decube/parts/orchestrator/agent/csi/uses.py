@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from decube.parts.orchestrator.agent.csi.driver import KNOWS_WRITERS, SETS_GROUP
 from decube.parts.orchestrator.agent.csi.places import Record
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.model.attachments import attachment_name, must_attach
+from decube.parts.orchestrator.model.volumes import attachment_name, must_attach
 from decube.pb.csi.csi_pb2 import VolumeCapability
 
 if TYPE_CHECKING:

@@ -27,8 +27,8 @@ from decube.parts.orchestrator.agent.csi.uses import (
     use_of_own,
     wants_renewal,
 )
-from decube.parts.orchestrator.model.attachments import name_in_use
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.volumes import name_in_use
 from decube.pb.csi import csi_pb2 as pb
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import system_reason
+from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.parts.orchestrator.node_problems import NETWORK_DEGRADED, Problem
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS
 from decube.parts.orchestrator.service_proxy.relays import Relays
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from decube.kit.programs import run_program
 from decube.parts.orchestrator.agent.network import policy_rules
 from decube.parts.orchestrator.agent.network.paths import OWN_ROUTES, TUNNEL
 from decube.parts.orchestrator.agent.network.setup import BRIDGE, FILE, WAY_OUT_REMOVAL
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS, DNS_ADDRESS
+from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS
 from decube.parts.orchestrator.service_proxy.programs import commit, has_nftables
 
 if TYPE_CHECKING:

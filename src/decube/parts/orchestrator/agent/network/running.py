@@ -18,6 +18,7 @@ from decube.parts.orchestrator.agent.network import setup
 from decube.parts.orchestrator.agent.network.api_address import lead_to_server
 from decube.parts.orchestrator.agent.network.paths import Paths
 from decube.parts.orchestrator.agent.network.routes import Routes
+from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS
 from decube.parts.orchestrator.node_problems import (
     DNS_DEGRADED,
     NETWORK_DEGRADED,
@@ -26,7 +27,6 @@ from decube.parts.orchestrator.node_problems import (
     PROXY_DEGRADED,
     Problem,
 )
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS, DNS_ADDRESS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator

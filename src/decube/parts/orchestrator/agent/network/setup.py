@@ -19,7 +19,7 @@ import structlog
 
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.programs import run_program
-from decube.parts.orchestrator.registry.number_ranges import NETWORK, POD_NETWORK
+from decube.parts.orchestrator.model.networks import NETWORK, POD_NETWORK
 from decube.parts.orchestrator.service_proxy.programs import commit, has_rules
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.runtime.wanted import expand, limits_of
+from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

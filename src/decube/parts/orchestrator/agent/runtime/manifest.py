@@ -13,7 +13,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.pod_references import needs_of
+from decube.parts.orchestrator.model.pods import needs_of
 from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.metadata import begin, refuse_invalid
 from decube.parts.orchestrator.registry.options import WriteOptions

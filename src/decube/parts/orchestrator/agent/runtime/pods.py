@@ -14,7 +14,7 @@ from decube.parts.orchestrator.agent.runtime.static_pods import mirrored
 from decube.parts.orchestrator.agent.runtime.wanted import UID
 from decube.parts.orchestrator.agent.runtime.worker import PodWorker
 from decube.parts.orchestrator.model.metadata import key_of
-from decube.parts.orchestrator.registry.records import is_record
+from decube.parts.orchestrator.model.pods import is_record
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.objects import Kubernetes

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.agent.traffic.live_node import probe_live_node
 from decube.parts.orchestrator.agent.traffic.probes import Outcome, outcome_of
 from decube.parts.orchestrator.agent.traffic.trial_node import probe_trial_node, try_rules
 from decube.parts.orchestrator.dns.serving import IP_FREEBIND
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS, DNS_ADDRESS
+from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

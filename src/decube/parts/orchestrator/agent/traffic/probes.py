@@ -19,7 +19,7 @@ from decube.containers.simulated import namespaces
 from decube.kit.errors import Unavailable, system_reason
 from decube.parts.orchestrator.agent.network.api_address import API_PORT
 from decube.parts.orchestrator.agent.network.running import DNS_PORT
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS, DNS_ADDRESS, NETWORK
+from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, NETWORK
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable

@@ -31,7 +31,7 @@ from decube.parts.orchestrator.dns.forwarding import Forwarder
 from decube.parts.orchestrator.dns.records import names_of
 from decube.parts.orchestrator.dns.serving import DatagramServer, listening_sockets
 from decube.parts.orchestrator.dns.zone import Zone
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS, DNS_ADDRESS, POD_NETWORK
+from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, POD_NETWORK
 from decube.parts.orchestrator.service_proxy.diagnosis import find_missing_features
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
 from decube.parts.orchestrator.service_proxy.wanted import Wanted

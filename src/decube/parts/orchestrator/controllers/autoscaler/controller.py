@@ -24,9 +24,9 @@ from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import HORIZONTAL_POD_AUTOSCALERS, PODS
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
+from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.records import is_record
 from decube.parts.orchestrator.registry.scales import scale_of, scaled
 from decube.reconcile.loop import ReconcileLoop
 

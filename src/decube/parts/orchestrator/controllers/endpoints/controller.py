@@ -40,8 +40,8 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     SERVICES,
 )
-from decube.parts.orchestrator.model.labels import SERVICE_NAME
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.pods import is_ready
 
 if TYPE_CHECKING:

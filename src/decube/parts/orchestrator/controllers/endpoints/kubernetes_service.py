@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.controllers.endpoints.mirroring import SKIP_MIRROR
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, change_of
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES, kind_of
-from decube.parts.orchestrator.model.labels import SERVICE_NAME
-from decube.parts.orchestrator.registry.number_ranges import API_ADDRESS
+from decube.parts.orchestrator.model.networks import API_ADDRESS, SERVICE_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

@@ -17,8 +17,8 @@ from decube.parts.orchestrator.controllers.endpoints.slices import (
 )
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, removal_of
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES
-from decube.parts.orchestrator.model.labels import SERVICE_NAME
 from decube.parts.orchestrator.model.metadata import key_of, name_of
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

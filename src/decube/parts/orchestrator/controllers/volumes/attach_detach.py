@@ -14,7 +14,6 @@ from decube.parts.orchestrator.controllers.node_lifecycle.taints import is_out_o
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, removal_of
 from decube.parts.orchestrator.controllers.volumes.protection import claims_of
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.attachments import attachment_name, must_attach, name_in_use
 from decube.parts.orchestrator.model.kinds import (
     CSI_DRIVERS,
     NODES,
@@ -24,6 +23,7 @@ from decube.parts.orchestrator.model.kinds import (
     VOLUME_ATTACHMENTS,
 )
 from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.volumes import attachment_name, must_attach, name_in_use
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

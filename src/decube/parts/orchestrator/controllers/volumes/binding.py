@@ -31,12 +31,7 @@ from decube.parts.orchestrator.model.kinds import (
     STORAGE_CLASSES,
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.model.provisioning import (
-    MADE_BY,
-    SELECTED_NODE,
-    WANTED_FROM,
-    class_of,
-)
+from decube.parts.orchestrator.model.volumes import MADE_BY, SELECTED_NODE, WANTED_FROM, class_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -35,7 +35,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     state_of,
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.model.provisioning import (
+from decube.parts.orchestrator.model.volumes import (
     LOCAL,
     OFFERS_LOCAL,
     SELECTED_NODE,

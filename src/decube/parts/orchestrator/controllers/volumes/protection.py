@@ -21,7 +21,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.model.provisioning import belongs_to
+from decube.parts.orchestrator.model.volumes import belongs_to
 from decube.parts.orchestrator.registry.admission.storage import CLAIM_FINALIZER, VOLUME_FINALIZER
 from decube.store.types import Revision
 

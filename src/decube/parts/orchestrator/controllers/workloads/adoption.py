@@ -15,7 +15,7 @@ from decube.model.selector import EVERYTHING
 from decube.parts.orchestrator.controllers.runtime.plan import change_of, is_alive
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import controller_reference, uid_of
-from decube.parts.orchestrator.registry.records import is_record
+from decube.parts.orchestrator.model.pods import is_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES
-from decube.parts.orchestrator.model.provisioning import OLD_CLASS
+from decube.parts.orchestrator.model.volumes import OLD_CLASS
 from decube.parts.orchestrator.registry.strategies.ingresses import OLD_INGRESS_CLASS
 
 if TYPE_CHECKING:

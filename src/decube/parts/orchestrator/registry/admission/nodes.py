@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     node_of_volume,
 )
-from decube.parts.orchestrator.model.pod_references import needs_of
+from decube.parts.orchestrator.model.pods import needs_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object

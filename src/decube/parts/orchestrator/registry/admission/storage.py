@@ -12,8 +12,8 @@ from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
     STORAGE_CLASSES,
 )
-from decube.parts.orchestrator.model.provisioning import class_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.volumes import class_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS
+from decube.parts.orchestrator.model.resource_lists import quality_of
 from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
-from decube.parts.orchestrator.registry.strategies.core.quality import quality_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,6 +14,7 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     SERVICES,
 )
+from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
     Amounts,
@@ -21,7 +22,6 @@ from decube.parts.orchestrator.model.resource_lists import (
     amounts_of_pod,
     read_amounts,
 )
-from decube.parts.orchestrator.registry.records import is_record
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind

@@ -20,9 +20,9 @@ from urllib.parse import urlsplit
 from decube.kit.errors import system_reason
 from decube.kit.refused_addresses import read_address, refusal_of
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES
-from decube.parts.orchestrator.model.labels import SERVICE_NAME
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
+from decube.parts.orchestrator.model.nodes import is_simulated
 from decube.parts.orchestrator.registry.admission.webhooks.answers import WebhookFailed
-from decube.parts.orchestrator.registry.simulated import is_simulated
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

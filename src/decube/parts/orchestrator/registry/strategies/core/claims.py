@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.model.provisioning import OLD_CLASS
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.volumes import OLD_CLASS
 from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described, keep
 from decube.parts.orchestrator.registry.strategies.core.requirements import round_amounts

@@ -6,7 +6,8 @@ from copy import deepcopy
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
-from decube.parts.orchestrator.registry.records import is_record
+from decube.parts.orchestrator.model.pods import is_record
+from decube.parts.orchestrator.model.resource_lists import quality_of
 from decube.parts.orchestrator.registry.strategies.base import keep
 from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
@@ -20,7 +21,6 @@ from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
     check_pod_spec,
     default_pod_spec,
 )
-from decube.parts.orchestrator.registry.strategies.core.quality import quality_of
 from decube.parts.orchestrator.registry.strategies.core.tolerations import tolerate_short_failures
 from decube.parts.orchestrator.registry.strategies.core.values import check_ip
 

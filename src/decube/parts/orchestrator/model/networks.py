@@ -80,3 +80,9 @@ API_ADDRESS: Final = ADDRESSES.text(ADDRESSES.first)
 """The address of the Service `kubernetes`."""
 DNS_ADDRESS: Final = ADDRESSES.text(ADDRESSES.first + 9)
 """The address of the Service `kube-dns`."""
+
+
+# MERGED Labels by which the control plane and the programs on nodes find objects.
+
+SERVICE_NAME: Final = "kubernetes.io/service-name"
+"""The Service of an EndpointSlice."""
