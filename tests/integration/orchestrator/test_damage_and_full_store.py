@@ -17,7 +17,12 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 
-from decube.parts.orchestrator.model.local_volumes import STATE, State, metadata_on, source_on
+from decube.parts.orchestrator.model.local_volumes import (
+    STATE,
+    DirectoryState,
+    local_volume_metadata,
+    local_volume_source,
+)
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -177,9 +182,9 @@ def test_deletions_work_on_a_full_store_after_a_restart(
 
 def test_a_local_volume_is_deleted_on_a_full_store(tmp_path: Path) -> None:
     """The request and the agent's confirmation are both writes."""
-    metadata = metadata_on("one", "data", State.PRESENT)
+    metadata = local_volume_metadata("one", "data", DirectoryState.PRESENT)
     modes, size = {"accessModes": ["ReadWriteOnce"]}, {"storage": "1Mi"}
-    volume = {**modes, **source_on("one", "data"), "capacity": size}
+    volume = {**modes, **local_volume_source("one", "data"), "capacity": size}
     volume["persistentVolumeReclaimPolicy"] = "Delete"
     claim = {**modes, "volumeName": "data", "resources": {"requests": size}}
     items = [

@@ -5,15 +5,15 @@ from typing import Final, NamedTuple
 from decube.client.kubernetes.objects import Kubernetes, Object, Resource
 from decube.kit.errors import Invalid, NotFound
 from decube.parts.orchestrator.model.local_volumes import (
-    State,
+    DirectoryState,
     VolumeRecord,
     is_deletion_requested,
     is_local,
-    metadata_on,
+    local_volume_metadata,
+    local_volume_source,
     node_of_volume,
     orphans_of,
     record_of,
-    source_on,
     state_of,
 )
 
@@ -44,20 +44,22 @@ class LocalVolume(NamedTuple):
             return "Orphaned"
         if is_deletion_requested(self.volume):
             return "Deleting"
-        if state_of(self.volume) == State.MISSING:
+        if state_of(self.volume) == DirectoryState.MISSING:
             return "Missing"
         return str(self.volume["status"].get("phase", "Pending"))
 
     def new_volume(self, policy: str) -> Object:
         """Return a PersistentVolume for an orphan."""
         return {
-            "metadata": metadata_on(self.node, self.name, State.PRESENT, self.record.generation),
+            "metadata": local_volume_metadata(
+                self.node, self.name, DirectoryState.PRESENT, self.record.generation
+            ),
             "spec": {
                 "capacity": {"storage": self.record.capacity or _UNKNOWN_SIZE},
                 "accessModes": self.record.access_modes or ["ReadWriteOnce"],
                 "storageClassName": self.record.storage_class or "local",
                 "persistentVolumeReclaimPolicy": policy,
-                **source_on(self.node, self.name),
+                **local_volume_source(self.node, self.name),
             },
         }
 

@@ -147,13 +147,13 @@ def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "tabl
         decube volumes recreate pvc-0a1b2c3d
     """
     from decube.cli.orchestrator.volume_inventory import VOLUMES, find_volume
-    from decube.parts.orchestrator.model.local_volumes import STATE, State
+    from decube.parts.orchestrator.model.local_volumes import STATE, DirectoryState
 
     async def work(session: Session) -> None:
         local = await find_volume(session.api, name)
         if local.status != "Missing":
             raise Conflict(f"the directory of {name} is not missing: its status is {local.status}")
-        change = {"metadata": {"annotations": {STATE: str(State.PENDING)}}}
+        change = {"metadata": {"annotations": {STATE: str(DirectoryState.PENDING)}}}
         await session.api.merge(VOLUMES.path(name=name), change)
 
     cluster.run(work)

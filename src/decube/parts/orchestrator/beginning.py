@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.kinds import (
     built_in_kinds,
     kind_of,
 )
-from decube.parts.orchestrator.model.networks import DNS_ADDRESS, NETWORK
+from decube.parts.orchestrator.model.networks import DNS_ADDRESS, SERVICE_NETWORK
 from decube.parts.orchestrator.registry.admission.priorities import BUILT_IN
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.records import namespaces_of_pods
@@ -118,7 +118,7 @@ async def _create_expected_objects(resources: Registry) -> None:
 
 async def _ensure_range(resources: Registry) -> None:
     """Create the object that shows from which addresses Services get theirs."""
-    spec, status = {"cidrs": [str(NETWORK)]}, WriteOptions(subresource="status")
+    spec, status = {"cidrs": [str(SERVICE_NETWORK)]}, WriteOptions(subresource="status")
     await _ensure(resources, SERVICE_CIDRS, {"metadata": {"name": _RANGE_NAME}, "spec": spec})
     now = resources.timestamp
     with suppress(StatusError):  # by a webhook, which also reviews updates that change nothing

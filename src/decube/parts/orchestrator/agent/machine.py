@@ -14,7 +14,7 @@ from decube.kit.own_address import default_route_host
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.memory import read_memory
 from decube.parts.orchestrator.agent.pressure import DISK, MEMORY, PIDS, shortages
-from decube.parts.orchestrator.model.version import SERVED
+from decube.parts.orchestrator.model.version import GIT_VERSION
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -109,8 +109,8 @@ class Machine(NamedTuple):
             "kernelVersion": platform.release(),
             "osImage": system.get("PRETTY_NAME", "Linux"),
             "containerRuntimeVersion": self.runtime,
-            "kubeletVersion": SERVED,
-            "kubeProxyVersion": SERVED,
+            "kubeletVersion": GIT_VERSION,
+            "kubeProxyVersion": GIT_VERSION,
             "operatingSystem": "linux",
             "architecture": _architecture(),
         }

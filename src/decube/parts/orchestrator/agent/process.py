@@ -44,7 +44,7 @@ from decube.parts.orchestrator.agent.streams.tasks import Tasks
 from decube.parts.orchestrator.agent.usage import report_usage
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS
-from decube.parts.orchestrator.model.version import SERVED
+from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.node_problems import NodeProblems
 from decube.parts.orchestrator.services import ServiceObjects
 
@@ -192,7 +192,7 @@ def _about(options: Options, version: str, access: Access) -> dict[str, Any]:
     return {
         "node": options.name,
         "runtime": version.partition("://")[0],
-        "version": SERVED,
+        "version": GIT_VERSION,
         "capacity": PODS_MAX,
         "apiServer": options.heartbeats or access.destination.address,
         **options.reported,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import NotFound, Unavailable
-from decube.parts.orchestrator.model.volumes import belongs_to
+from decube.parts.orchestrator.model.volumes import is_bound_to
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -114,7 +114,7 @@ class References:
         if not (name := found["spec"].get("volumeName")):
             raise Unavailable(f"the claim {claim} has no volume yet")
         volume: Object = await self._api.call("GET", _VOLUMES.path(name=name))
-        if not belongs_to(volume, found):
+        if not is_bound_to(volume, found):
             raise Unavailable(f"the volume {name} belongs to another claim than {claim}")
         return Claimed(found, volume)
 

@@ -13,7 +13,7 @@ from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.volumes import OFFERS_LOCAL
+from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -68,7 +68,7 @@ class Registration:
     async def register(self) -> Object:
         """Create the node, or take over the one with this name. Raises `DecubeError`."""
         machine = self._machine
-        annotations = {OFFERS_LOCAL: "local"}
+        annotations = {SUPPORTS_LOCAL_VOLUMES: "local"}
         metadata = {"name": machine.name, "labels": machine.labels(), "annotations": annotations}
         status = self._status(await self._runtime_problems())
         node = {"metadata": metadata, "spec": {}, "status": status}

@@ -19,8 +19,8 @@ from decube.parts.orchestrator.model.kinds import (
     VOLUME_ATTACHMENTS,
 )
 from decube.parts.orchestrator.model.local_volumes import NODE_LABEL
-from decube.parts.orchestrator.model.pods import needs_of
-from decube.parts.orchestrator.model.volumes import belongs_to
+from decube.parts.orchestrator.model.pods import referenced_objects
+from decube.parts.orchestrator.model.volumes import is_bound_to
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -142,13 +142,14 @@ class NodeAccess:
             return False
         wanted = (title, target.namespace, name)
         return any(
-            wanted in needs_of(pod) or (title == "secrets" and wanted in self._of_drivers(pod))
+            wanted in referenced_objects(pod)
+            or (title == "secrets" and wanted in self._of_drivers(pod))
             for pod in self._pods(node)
         )
 
     def _of_drivers(self, pod: Any) -> Iterator[tuple[str, str, str]]:  # noqa: ANN401
         """Yield the Secrets with which drivers mount the persistent volumes of a pod."""
-        for title, namespace, name in needs_of(pod):
+        for title, namespace, name in referenced_objects(pod):
             if title != "persistentvolumeclaims":
                 continue
             entry = self._feeds.of(PERSISTENT_VOLUME_CLAIMS).cache.get(
@@ -160,7 +161,7 @@ class NodeAccess:
             key = PERSISTENT_VOLUMES.key("", claim["spec"].get("volumeName", ""))
             found = self._feeds.of(PERSISTENT_VOLUMES).cache.get(key)
             volume = {"spec": {}} if found is None else msgspec.json.decode(found.row.value)
-            if belongs_to(volume, claim):
+            if is_bound_to(volume, claim):
                 source = volume["spec"].get("csi", {})
                 for field in _DRIVER_SECRETS:
                     if reference := source.get(field):

@@ -44,7 +44,7 @@ from decube.parts.orchestrator.identity.account_tokens import AccountTokens
 from decube.parts.orchestrator.identity.revocations import Revocations
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.version import SERVED
+from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.registry.repeated_renewals import RepeatedRenewals
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ if TYPE_CHECKING:
 VERSION: Final = {
     "major": "1",
     "minor": "37",
-    "gitVersion": SERVED,
+    "gitVersion": GIT_VERSION,
     "platform": "linux/amd64",
     # Clients with strict types, such as Python's, refuse an answer without these.
     "gitCommit": "",

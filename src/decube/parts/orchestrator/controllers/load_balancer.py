@@ -12,7 +12,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, Plan, ch
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
-from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY, TAINT_UNREACHABLE
+from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -18,7 +18,11 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.quantities import Quantity
-from decube.parts.orchestrator.model.resource_lists import Amounts, added, written
+from decube.parts.orchestrator.model.resource_lists import (
+    ResourceList,
+    add_resources,
+    format_resources,
+)
 from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
 from decube.parts.orchestrator.registry.quotas.usage import counts_of, usage_of
 from decube.store.types import Revision
@@ -85,23 +89,23 @@ class Quotas:
 
     def _status(self, item: Object, world: Snapshot) -> Object:
         hard = item["spec"].get("hard", {})
-        used: Amounts = {name: Quantity(0) for name in hard}
+        used: ResourceList = {name: Quantity(0) for name in hard}
         namespace, _ = key_of(item)
         for kind in _MEASURED:
             for entry in world.entries_in(kind, namespace):
                 found = world.read(kind, entry)
                 if is_in_scope(item, kind, found):
-                    used = added(used, usage_of(kind, found, world.now))
+                    used = add_resources(used, usage_of(kind, found, world.now))
         spec = item["spec"]
         if not spec.get("scopes") and not spec.get("scopeSelector"):
-            used = added(used, self._counts(namespace))
-        return {"hard": hard, "used": written({name: used[name] for name in hard})}
+            used = add_resources(used, self._counts(namespace))
+        return {"hard": hard, "used": format_resources({name: used[name] for name in hard})}
 
-    def _counts(self, namespace: str) -> Amounts:
+    def _counts(self, namespace: str) -> ResourceList:
         """Return the numbers of objects of the other kinds."""
         relations = self._feeds.relations
         kinds = Counter(relations.kind_at(entry.row.key) for entry in relations.content(namespace))
-        found: Amounts = {}
+        found: ResourceList = {}
         for kind, number in kinds.items():
             if kind not in _MEASURED:
                 found |= {

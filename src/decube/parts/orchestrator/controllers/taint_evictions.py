@@ -2,29 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-import msgspec
-
-from decube.parts.orchestrator.scheduler.requirements import tolerates
-from decube.parts.orchestrator.scheduler.stored import Taint, Toleration
+from decube.parts.orchestrator.model.taints import find_toleration
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod, Taint
 
 
-def stay_s(pod: Object, taints: list[dict[str, Any]]) -> float | None:
+def stay_s(pod: Pod, taints: list[Taint]) -> float | None:
     """Return for how many seconds a pod tolerates taints that evict; None forever."""
-    given = pod["spec"].get("tolerations", ())
-    tolerations = [(msgspec.convert(one, Toleration), one) for one in given]
     limits = []
-    for one in taints:
-        taint = msgspec.convert(one, Taint)
-        matching = [sent for toleration, sent in tolerations if tolerates([toleration], taint)]
-        if not matching:
+    for taint in taints:
+        toleration = find_toleration(pod["spec"].get("tolerations", ()), taint)
+        if toleration is None:
             return 0.0
-        # The first one that matches counts.
-        limit_s = matching[0].get("tolerationSeconds")
+        limit_s = toleration.get("tolerationSeconds")
         if limit_s is not None:
             limits.append(max(0.0, float(limit_s)))
     return min(limits, default=None)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.volumes import class_of
+from decube.parts.orchestrator.model.volumes import storage_class_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -37,7 +37,7 @@ def mismatch(volume: Object, claim: Object) -> str:
             "deletionTimestamp" in volume["metadata"]
         ),
         "requested PV is too small": size_of(volume) < needed,
-        "storageClassName does not match": class_of(volume) != class_of(claim),
+        "storageClassName does not match": storage_class_of(volume) != storage_class_of(claim),
         f"{attributes} does not match": offered.get(attributes) != wanted.get(attributes),
         "incompatible volumeMode": offered["volumeMode"] != wanted["volumeMode"],
         "incompatible accessMode": not modes <= set(offered["accessModes"]),

@@ -1,12 +1,14 @@
-"""What the controllers, the agents and the CLI record about volumes on the disks of nodes.
+"""The protocol between controllers, agents and the CLI for volumes on the disks of nodes.
 
-An agent deletes a directory only if its PersistentVolume requests that, never because it is absent.
-It reports the directory in the annotation `STATE`, and the object goes after the files:
+An agent deletes a directory only if its PersistentVolume requests that, never because the object is
+absent. It reports the directory's state in the annotation `STATE`, and a finalizer keeps the object
+until the files are gone:
 
     Pending -> Present <-> Missing        on request: Deleted, or Kept
 
-A restore can bring an old request back. So the agent counts each change of a volume's use, in the
-annotation `GENERATION` and on its disk. It keeps the files if the request has a lower count.
+Restoring a snapshot can bring an old deletion request back. So the agent increments a generation
+whenever a volume's use changes, in the annotation `GENERATION` and on its disk. It keeps the files
+if the request has a lower generation.
 """
 
 from __future__ import annotations
@@ -16,25 +18,32 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.volumes import LOCAL, MADE_BY
+from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
+from decube.parts.orchestrator.model.volumes import LOCAL_PROVISIONER, PROVISIONED_BY
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        Node,
+        NodeSelectorTerm,
+        ObjectMeta,
+        PersistentVolume,
+        PersistentVolumeSpec,
+    )
 
 NODE_LABEL: Final = "volumes.decube.io/node"
-"""An agent watches the volumes that have its name in this label."""
+"""An agent watches the volumes that have its node's name in this label."""
 STATE: Final = "volumes.decube.io/state"
 GENERATION: Final = "volumes.decube.io/generation"
 DELETED_CLAIM: Final = "volumes.decube.io/deleted-claim"
-"""The uid of a volume's claim, once the deletion of that was requested."""
+"""The annotation that holds the uid of a volume's claim once a user has deleted the claim."""
 FINALIZER: Final = "volumes.decube.io/files"
 ORPHANS: Final = "volumes.decube.io/orphans"
-"""An annotation of a Node: a `VolumeRecord` for each directory without a volume, by name."""
-_HOST: Final = "kubernetes.io/hostname"
+"""A Node annotation: a `VolumeRecord` for each directory without a PersistentVolume, by name."""
 
 
-class State(StrEnum):
-    """The directory of a volume. Volumes of earlier releases have no state."""
+class DirectoryState(StrEnum):
+    """The state of a local volume's directory. Volumes of earlier releases have none."""
 
     PENDING = "Pending"
     """The first pod gets an empty directory. In no other state is one created."""
@@ -42,11 +51,11 @@ class State(StrEnum):
     MISSING = "Missing"
     DELETED = "Deleted"
     KEPT = "Kept"
-    """The request to delete it is outdated, so it becomes an orphan."""
+    """The deletion request is outdated, so the directory becomes an orphan."""
 
 
 class VolumeRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """What a node knows about the last use of a directory. `claim` is NAMESPACE/NAME."""
+    """A node's record of the last use of a volume directory. `claim` is NAMESPACE/NAME."""
 
     generation: int = 0
     policy: str = "Delete"
@@ -58,34 +67,34 @@ class VolumeRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
     access_modes: tuple[str, ...] = ()
 
 
-def is_local(volume: Object) -> bool:
-    """Return whether an agent manages the directory of a volume."""
-    return bool(volume["metadata"].get("annotations", {}).get(MADE_BY) == LOCAL)
+def is_local(volume: PersistentVolume) -> bool:
+    """Return whether the built-in local provisioner created a volume."""
+    return annotations_of(volume).get(PROVISIONED_BY) == LOCAL_PROVISIONER
 
 
-def node_of_volume(volume: Object) -> str:
-    """Return the node of a local volume, "" if it has none."""
+def node_of_volume(volume: PersistentVolume) -> str:
+    """Return the hostname in a local volume's `nodeAffinity`, "" if it has none."""
     required = volume["spec"].get("nodeAffinity", {}).get("required", {})
     for term in required.get("nodeSelectorTerms") or ():
         for expression in term.get("matchExpressions") or ():
-            if expression["key"] == _HOST and expression.get("values"):
-                return str(expression["values"][0])
+            if expression["key"] == LABEL_HOSTNAME and expression.get("values"):
+                return expression["values"][0]
     return ""
 
 
-def state_of(volume: Object) -> str:
-    """Return the `State` of a local volume, "" if no agent has reported one."""
-    return str(volume["metadata"].get("annotations", {}).get(STATE, ""))
+def state_of(volume: PersistentVolume) -> str:
+    """Return the `DirectoryState` of a local volume, "" if no agent has reported one."""
+    return annotations_of(volume).get(STATE, "")
 
 
-def generation_of(volume: Object) -> int:
-    """Return the generation that a volume has in the API."""
-    text = volume["metadata"].get("annotations", {}).get(GENERATION, "")
-    return int(text) if text.isdecimal() else 0
+def generation_of(volume: PersistentVolume) -> int:
+    """Return the value of a local volume's `GENERATION` annotation, 0 without it."""
+    generation = annotations_of(volume).get(GENERATION, "")
+    return int(generation) if generation.isdecimal() else 0
 
 
-def record_of(volume: Object) -> VolumeRecord:
-    """Return the use of a volume as the API has it."""
+def record_of(volume: PersistentVolume) -> VolumeRecord:
+    """Return the `VolumeRecord` that corresponds to a PersistentVolume."""
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
     return VolumeRecord(
@@ -99,45 +108,53 @@ def record_of(volume: Object) -> VolumeRecord:
     )
 
 
-def is_deletion_requested(volume: Object) -> bool:
-    """Return whether a user has deleted an unbound volume with the policy Delete, or its claim.
+def is_deletion_requested(volume: PersistentVolume) -> bool:
+    """Return whether a user has deleted an unbound volume with the policy `Delete`, or its claim.
 
-    The phase Released alone is not a request: it only says that the store lacks the claim.
+    The phase `Released` alone is not a request: it only says that the store lacks the claim.
     """
-    metadata, spec = volume["metadata"], volume["spec"]
-    phase = volume.get("status", {}).get("phase")
+    spec, phase = volume["spec"], volume.get("status", {}).get("phase")
     if spec.get("persistentVolumeReclaimPolicy") != "Delete" or phase == "Bound":
         return False
     claim_uid = (spec.get("claimRef") or {}).get("uid")
     if claim_uid and phase != "Released":
         return False  # It is about to be bound.
-    deleted_claim = metadata.get("annotations", {}).get(DELETED_CLAIM)
-    return bool(metadata.get("deletionTimestamp") or (claim_uid and deleted_claim == claim_uid))
+    deleted_claim = annotations_of(volume).get(DELETED_CLAIM)
+    return is_terminating(volume) or bool(claim_uid and deleted_claim == claim_uid)
 
 
-def source_on(node: str, name: str) -> Object:
-    """Return the part of a spec that says where a local volume is."""
-    terms = [{"matchExpressions": [{"key": _HOST, "operator": "In", "values": [node]}]}]
+def local_volume_source(node: str, name: str) -> PersistentVolumeSpec:
+    """Return `spec.local` and `spec.nodeAffinity` of a local volume on a node."""
+    term: NodeSelectorTerm = {
+        "matchExpressions": [{"key": LABEL_HOSTNAME, "operator": "In", "values": [node]}]
+    }
     return {
         "local": {"path": f"/var/lib/decube/agent/storage/{name}"},
-        "nodeAffinity": {"required": {"nodeSelectorTerms": terms}},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
     }
 
 
-def metadata_on(node: str, name: str, state: State, generation: int = 0) -> Object:
+def local_volume_metadata(
+    node: str, name: str, state: DirectoryState, generation: int = 0
+) -> ObjectMeta:
     """Return the metadata of a new local volume."""
     return {
         "name": name,
         "labels": {NODE_LABEL: node},
-        "annotations": {MADE_BY: LOCAL, STATE: str(state), GENERATION: str(generation)},
+        "annotations": {
+            PROVISIONED_BY: LOCAL_PROVISIONER,
+            STATE: str(state),
+            GENERATION: str(generation),
+        },
         "finalizers": [FINALIZER],
     }
 
 
-def orphans_of(node: Object) -> dict[str, VolumeRecord]:
-    """Return the directories without a volume that the agent of a node has reported."""
-    text = node["metadata"].get("annotations", {}).get(ORPHANS, "{}")
+def orphans_of(node: Node) -> dict[str, VolumeRecord]:
+    """Return the directories without a PersistentVolume that a node's agent has reported."""
     try:
-        return msgspec.json.decode(text, type=dict[str, VolumeRecord])
+        return msgspec.json.decode(
+            annotations_of(node).get(ORPHANS, "{}"), type=dict[str, VolumeRecord]
+        )
     except msgspec.DecodeError:
         return {}

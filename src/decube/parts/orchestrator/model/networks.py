@@ -1,6 +1,7 @@
-"""The ranges from which Services get addresses and node ports, and pods their addresses.
+"""The cluster's pod and Service CIDRs, and the ranges of cluster IPs and node ports.
 
-Users choose from the lower part of a range, so numbers are taken there only when the rest is full.
+As in Kubernetes, the lower band of a range is meant for static assignment. Dynamic allocation uses
+it only when the upper band is full.
 """
 
 from __future__ import annotations
@@ -13,76 +14,69 @@ if TYPE_CHECKING:
     from collections.abc import Container
 
 
-class NumberRange(NamedTuple):
-    """Numbers from `first`. The first ones, `reserved_count`, are for users.
-
-    `title` is what messages call one, and `fault` is the message for one outside of the range.
-    """
+class AllocationRange(NamedTuple):
+    """A range of cluster IPs or node ports. Its first `static_band` values are the lower band."""
 
     name: str
     first: int
     size: int
-    reserved_count: int
-    title: str
-    fault: str
-    is_of_addresses: bool = False
+    static_band: int
+    noun: str
+    """How error messages name one value: "IP" or "port"."""
+    out_of_range_message: str
+    is_ipv4: bool = False
 
-    def text(self, number: int) -> str:
-        """Return a number as it is in keys and Services."""
-        return str(ipaddress.IPv4Address(number)) if self.is_of_addresses else str(number)
+    def format(self, number: int) -> str:
+        """Return a value of the range as a dotted IP address or a decimal port."""
+        return str(ipaddress.IPv4Address(number)) if self.is_ipv4 else str(number)
 
-    def key(self, text: str | int) -> str:
-        """Return the name of the reservation of a number."""
-        return f"{self.name}/{text}"
+    def key(self, value: str | int) -> str:
+        """Return the key under which the allocation of an IP or port is stored."""
+        return f"{self.name}/{value}"
 
-    def has(self, text: str | int) -> bool:
-        """Return whether a number is in the range."""
+    def contains(self, value: str | int) -> bool:
+        """Return whether an IP or port is in the range."""
         try:
-            number = int(ipaddress.IPv4Address(text)) if self.is_of_addresses else int(text)
+            number = int(ipaddress.IPv4Address(value)) if self.is_ipv4 else int(value)
         except ValueError:
             return False
         return self.first <= number < self.first + self.size
 
-    def free(self, start: int, taken: Container[str]) -> str | None:
-        """Return the first free number from a place on, and then from the beginning."""
-        upper = self.size - self.reserved_count
-        begin = self.reserved_count + start % upper
-        places = chain(
-            range(begin, self.size),
-            range(self.reserved_count, begin),
-            range(self.reserved_count),
+    def next_free(self, start: int, allocated_keys: Container[str]) -> str | None:
+        """Return an unallocated value, searching the upper band from the offset `start` first."""
+        begin = self.static_band + start % (self.size - self.static_band)
+        offsets = chain(
+            range(begin, self.size), range(self.static_band, begin), range(self.static_band)
         )
-        numbers = (self.text(self.first + place) for place in places)
-        return next((text for text in numbers if self.key(text) not in taken), None)
+        values = (self.format(self.first + offset) for offset in offsets)
+        return next((value for value in values if self.key(value) not in allocated_keys), None)
 
 
-NETWORK: Final = ipaddress.IPv4Network("10.96.0.0/12")
+SERVICE_NETWORK: Final = ipaddress.IPv4Network("10.96.0.0/12")
 POD_NETWORK: Final = ipaddress.IPv4Network("10.240.0.0/12")
-ADDRESSES: Final = NumberRange(
+CLUSTER_IPS: Final = AllocationRange(
     name="cluster-ips",
-    first=int(NETWORK.network_address) + 1,
-    size=NETWORK.num_addresses - 2,
-    reserved_count=255,
-    title="IP",
-    fault="the provided network does not match the current range",
-    is_of_addresses=True,
+    first=int(SERVICE_NETWORK.network_address) + 1,
+    size=SERVICE_NETWORK.num_addresses - 2,
+    static_band=255,
+    noun="IP",
+    out_of_range_message="the provided network does not match the current range",
+    is_ipv4=True,
 )
-"""Without the address of the network, and that for all."""
-PORTS: Final = NumberRange(
+"""The Service CIDR without its network and broadcast addresses."""
+NODE_PORTS: Final = AllocationRange(
     name="node-ports",
     first=30000,
     size=2768,
-    reserved_count=86,
-    title="port",
-    fault="provided port is not in the valid range. The range of valid ports is 30000-32767",
+    static_band=86,
+    noun="port",
+    out_of_range_message=(
+        "provided port is not in the valid range. The range of valid ports is 30000-32767"
+    ),
 )
-API_ADDRESS: Final = ADDRESSES.text(ADDRESSES.first)
-"""The address of the Service `kubernetes`."""
-DNS_ADDRESS: Final = ADDRESSES.text(ADDRESSES.first + 9)
-"""The address of the Service `kube-dns`."""
-
-
-# MERGED Labels by which the control plane and the programs on nodes find objects.
-
+API_ADDRESS: Final = CLUSTER_IPS.format(CLUSTER_IPS.first)
+"""The cluster IP of the Service `kubernetes`."""
+DNS_ADDRESS: Final = CLUSTER_IPS.format(CLUSTER_IPS.first + 9)
+"""The cluster IP of the Service `kube-dns`."""
 SERVICE_NAME: Final = "kubernetes.io/service-name"
-"""The Service of an EndpointSlice."""
+"""The label that names the Service of an EndpointSlice."""

@@ -1,4 +1,4 @@
-"""Facts about nodes: readiness, and the taints that the control plane sets."""
+"""Facts about nodes: readiness, well-known labels, and whether a node is simulated."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from decube.parts.orchestrator.model.conditions import find_condition
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node
-    from decube.parts.orchestrator.model.metadata import Object
 
-TAINT_NOT_READY: Final = "node.kubernetes.io/not-ready"
-TAINT_UNREACHABLE: Final = "node.kubernetes.io/unreachable"
+LABEL_HOSTNAME: Final = "kubernetes.io/hostname"
+LABEL_ZONE: Final = "topology.kubernetes.io/zone"
+SIMULATED_PROVIDER: Final = "simulated://"
+"""The prefix of `spec.providerID` on simulated nodes."""
 
 
 def ready_status(node: Node) -> str:
@@ -19,13 +20,6 @@ def ready_status(node: Node) -> str:
     return find_condition(node.get("status", {}).get("conditions"), "Ready").get("status", "")
 
 
-# MERGED Simulated nodes. Their pods have invented addresses and no containers.
-
-PROVIDER: Final = "simulated://"
-"""How the `providerID` of such nodes begins."""
-
-
-def is_simulated(node: Object) -> bool:
-    """Return whether a node only pretends to run pods."""
-    found: str = node["spec"].get("providerID", "")
-    return found.startswith(PROVIDER)
+def is_simulated(node: Node) -> bool:
+    """Return whether a node is simulated: it reports pod statuses but runs no containers."""
+    return node["spec"].get("providerID", "").startswith(SIMULATED_PROVIDER)

@@ -1,18 +1,28 @@
-"""Facts about pods: phase, readiness and the roles of their containers."""
+"""Facts about pods: phase, readiness, the roles of containers, and the objects they reference."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of, namespace_of
+from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.api import Container, Pod, PodCondition
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        EphemeralContainer,
+        Pod,
+        PodCondition,
+        PodSpec,
+        Volume,
+    )
 
 TERMINAL_PHASES: Final = ("Succeeded", "Failed")
+SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
+"""The lowest priority of critical pods, which a kubelet neither rejects nor evicts."""
 
 
 def phase_of(pod: Pod) -> str:
@@ -40,58 +50,82 @@ def is_ready(pod: Pod) -> bool:
     return ready_condition(pod).get("status") == "True"
 
 
+def is_scheduled(pod: Pod) -> bool:
+    """Return whether the `PodScheduled` condition is true."""
+    return is_condition_true(pod.get("status", {}).get("conditions"), "PodScheduled")
+
+
+def is_record(pod: Pod) -> bool:
+    """Return whether a pod is a record: DeCube's flat pod API stored it without containers."""
+    return not pod["spec"].get("containers")
+
+
 def is_sidecar(init_container: Container) -> bool:
     """Return whether an init container keeps running, like `podutil.IsRestartableInitContainer`."""
     return init_container.get("restartPolicy") == "Always"
 
 
-# MERGED The objects to which a pod refers, and which the agent of its node may therefore read.
-
-_SOURCES: Final = {
-    "configMapKeyRef": "configmaps",
-    "configMapRef": "configmaps",
-    "secretKeyRef": "secrets",
-    "secretRef": "secrets",
-}
-
-
-def needs_of(pod: Any) -> set[tuple[str, str, str]]:  # noqa: ANN401 - a stored pod
-    """Return the objects that a pod refers to: what they are, and where."""
-    namespace, spec = pod["metadata"].get("namespace", ""), pod["spec"]
-    found = {("secrets", one.get("name", "")) for one in spec.get("imagePullSecrets", ())}
-    if account := spec.get("serviceAccountName"):  # The mirror of a static pod has none.
-        found.add(("serviceaccounts", account))
-    for volume in spec.get("volumes", ()):
-        found |= set(_of_volume(volume, pod["metadata"]["name"]))
-    containers = (
-        *spec.get("containers", ()),
+def all_containers(spec: PodSpec) -> list[Container | EphemeralContainer]:
+    """Return the init, regular and ephemeral containers of a pod, in this order."""
+    return [
         *spec.get("initContainers", ()),
+        *(spec.get("containers") or ()),
         *spec.get("ephemeralContainers", ()),
-    )
-    for container in containers:
-        sources = [one.get("valueFrom") or {} for one in container.get("env", ())]
-        for source in (*sources, *container.get("envFrom", ())):
-            for field, title in _SOURCES.items():
-                if reference := source.get(field):
-                    found.add((title, reference.get("name", "")))
-    return {(title, namespace, name) for title, name in found}
+    ]
 
 
-def _of_volume(volume: Any, pod: str) -> Iterator[tuple[str, str]]:  # noqa: ANN401
-    for part in (volume, *volume.get("projected", {}).get("sources", ())):
-        if "configMap" in part:
-            yield "configmaps", part["configMap"].get("name", "")
-        if "secret" in part:
-            secret = part["secret"]
-            yield "secrets", secret.get("secretName") or secret.get("name", "")
+def claim_name_of(pod: Pod, volume: Volume) -> str | None:
+    """Return the name of the PersistentVolumeClaim behind a pod's volume, None if it has none."""
     if "persistentVolumeClaim" in volume:
-        yield "persistentvolumeclaims", volume["persistentVolumeClaim"]["claimName"]
+        return volume["persistentVolumeClaim"]["claimName"]
     if "ephemeral" in volume:
-        yield "persistentvolumeclaims", f"{pod}-{volume['name']}"
+        return ephemeral_claim_name(name_of(pod), volume["name"])
+    return None
+
+
+def referenced_objects(pod: Pod) -> set[tuple[str, str, str]]:
+    """Return the resource, namespace and name of each object that a pod references.
+
+    These are the Secrets, ConfigMaps, claims and ServiceAccount that its node may read.
+    """
+    spec = pod["spec"]
+    references = {
+        ("secrets", secret.get("name", "")) for secret in spec.get("imagePullSecrets", ())
+    }
+    if account := spec.get("serviceAccountName"):  # A mirror pod has none.
+        references.add(("serviceaccounts", account))
+    for volume in spec.get("volumes", ()):
+        references.update(_volume_references(volume))
+        if (claim := claim_name_of(pod, volume)) is not None:
+            references.add(("persistentvolumeclaims", claim))
+    for container in all_containers(spec):
+        references.update(_environment_references(container))
+    return {(resource, namespace_of(pod), name) for resource, name in references}
+
+
+def _volume_references(volume: Volume) -> Iterator[tuple[str, str]]:
+    if "configMap" in volume:
+        yield "configmaps", volume["configMap"].get("name", "")
+    if "secret" in volume:
+        yield "secrets", volume["secret"].get("secretName", "")
+    for source in volume.get("projected", {}).get("sources") or ():
+        if "configMap" in source:
+            yield "configmaps", source["configMap"].get("name", "")
+        if "secret" in source:
+            yield "secrets", source["secret"].get("name", "")
     if reference := volume.get("csi", {}).get("nodePublishSecretRef"):
         yield "secrets", reference["name"]
 
 
-def is_record(pod: Object) -> bool:
-    """Return whether a pod has no containers."""
-    return not pod["spec"].get("containers")
+def _environment_references(container: Container | EphemeralContainer) -> Iterator[tuple[str, str]]:
+    for variable in container.get("env", ()):
+        value_from = variable.get("valueFrom") or {}
+        if config_map_key := value_from.get("configMapKeyRef"):
+            yield "configmaps", config_map_key.get("name", "")
+        if secret_key := value_from.get("secretKeyRef"):
+            yield "secrets", secret_key.get("name", "")
+    for source in container.get("envFrom", ()):
+        if config_map := source.get("configMapRef"):
+            yield "configmaps", config_map.get("name", "")
+        if secret := source.get("secretRef"):
+            yield "secrets", secret.get("name", "")

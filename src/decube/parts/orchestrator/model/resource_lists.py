@@ -1,99 +1,133 @@
-"""Sums of resources, as limits and quotas compare them."""
+"""Arithmetic on `ResourceList`s, and the requests, limits and QoS class of a pod."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.pods import is_sidecar
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Container, PodSpec, ResourceRequirements
 
-Amounts = dict[str, Quantity]
-"""Quantities by the names of their resources."""
-Side = Literal["requests", "limits"]
-
-
-def read_amounts(texts: Mapping[str, str] | None) -> Amounts:
-    """Read quantities."""
-    return {name: parse_quantity(text) for name, text in (texts or {}).items()}
+ResourceList = dict[str, Quantity]
+"""Parsed quantities by resource name."""
+CPU: Final = "cpu"
+MEMORY: Final = "memory"
+_ZERO: Final = Quantity(0)
 
 
-def written(amounts: Amounts) -> dict[str, str]:
-    """Return quantities in their canonical form, by name."""
-    return {name: str(amounts[name]) for name in sorted(amounts)}
+def parse_resources(quantities: Mapping[str, str] | None) -> ResourceList:
+    """Parse a map such as `resources.requests` or `status.allocatable`."""
+    return {name: parse_quantity(quantity) for name, quantity in (quantities or {}).items()}
 
 
-def added(one: Amounts, other: Amounts) -> Amounts:
-    """Return the sums. Each is written like its first part that is not 0."""
-    found = dict(one)
-    for name, amount in other.items():
-        before = found.get(name, Quantity(0))
-        family = before.family if before.nano else amount.family
-        found[name] = Quantity(before.nano + amount.nano, family)
-    return found
+def format_resources(resources: ResourceList) -> dict[str, str]:
+    """Return the quantities as canonical strings, sorted by resource name."""
+    return {name: str(resources[name]) for name in sorted(resources)}
 
 
-def exceeding(one: Amounts, other: Amounts) -> Amounts:
-    """Return by how much quantities are larger than others, without those that are not."""
-    found = {}
-    for name, amount in one.items():
-        more = amount.nano - other.get(name, Quantity(0)).nano
-        if more > 0:
-            found[name] = Quantity(more, amount.family)
-    return found
+def resource_values(resources: ResourceList) -> dict[str, int]:
+    """Return the quantities as integers: CPU in millicores, all others in whole units."""
+    return {
+        name: quantity.milli if name == CPU else quantity.value
+        for name, quantity in resources.items()
+    }
 
 
-def _largest(one: Amounts, other: Amounts) -> Amounts:
-    found = dict(one)
-    for name, amount in other.items():
-        if name not in found or found[name].nano < amount.nano:
-            found[name] = amount
-    return found
+def add_resources(left: ResourceList, right: ResourceList) -> ResourceList:
+    """Return the sum for each resource, in the format of its first non-zero operand."""
+    sums = dict(left)
+    for name, quantity in right.items():
+        current = sums.get(name, _ZERO)
+        family = current.family if current.nano else quantity.family
+        sums[name] = Quantity(current.nano + quantity.nano, family)
+    return sums
 
 
-def amounts_of_pod(spec: Object, side: Side) -> Amounts:
-    """Return what the containers of a pod request, or their limits, at its worst moment."""
-    running: Amounts = {}
-    peak: Amounts = {}
+def subtract_resources(left: ResourceList, right: ResourceList) -> ResourceList:
+    """Return `left` minus `right`, only for the resources where the difference is positive."""
+    differences = {}
+    for name, quantity in left.items():
+        difference = quantity.nano - right.get(name, _ZERO).nano
+        if difference > 0:
+            differences[name] = Quantity(difference, quantity.family)
+    return differences
+
+
+def _max_resources(left: ResourceList, right: ResourceList) -> ResourceList:
+    maxima = dict(left)
+    for name, quantity in right.items():
+        if name not in maxima or maxima[name].nano < quantity.nano:
+            maxima[name] = quantity
+    return maxima
+
+
+def pod_requests(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList:
+    """Return the effective requests of a pod, like `resourcehelper.PodRequests`."""
+    requests = _aggregate(spec, _requests) | _requests(spec)
+    if exclude_overhead:
+        return requests
+    return add_resources(requests, parse_resources(spec.get("overhead")))
+
+
+def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList:
+    """Return the effective limits of a pod, like `resourcehelper.PodLimits`.
+
+    The overhead is added only to resources that have a limit.
+    """
+    limits = _aggregate(spec, _limits) | _limits(spec)
+    if exclude_overhead:
+        return limits
+    overhead = parse_resources(spec.get("overhead"))
+    return add_resources(limits, {name: overhead[name] for name in overhead if name in limits})
+
+
+def _aggregate(spec: PodSpec, resources_of: Callable[[Container], ResourceList]) -> ResourceList:
+    """Return the peak over a pod's life, like `resourcehelper.AggregateContainerRequests`.
+
+    Init containers run one at a time, next to the sidecars before them. Then all sidecars and
+    regular containers run together.
+    """
+    running: ResourceList = {}
+    init_peak: ResourceList = {}
     for container in spec.get("initContainers", ()):
-        needed = added(running, _of(container, side))
-        if container.get("restartPolicy") == "Always":
-            running = needed
-        peak = _largest(peak, needed)
+        with_container = add_resources(running, resources_of(container))
+        if is_sidecar(container):
+            running = with_container
+        init_peak = _max_resources(init_peak, with_container)
     for container in spec.get("containers") or ():
-        running = added(running, _of(container, side))
-    return {**_largest(running, peak), **_of(spec, side)}
+        running = add_resources(running, resources_of(container))
+    return _max_resources(running, init_peak)
 
 
-def _of(item: Object, side: Side) -> Amounts:
-    return read_amounts(item.get("resources", {}).get(side))
+def _requests(owner: Container | PodSpec) -> ResourceList:
+    return parse_resources(owner.get("resources", {}).get("requests"))
 
 
-# MERGED The quality-of-service class of pods, which decides what a full node stops first.
+def _limits(owner: Container | PodSpec) -> ResourceList:
+    return parse_resources(owner.get("resources", {}).get("limits"))
 
-_COUNTED: Final = ("cpu", "memory")
 
-
-def quality_of(spec: Object) -> str:
-    """Return the class of a pod: that of all its containers, or Burstable if they differ."""
-    if own := spec.get("resources"):
-        return _quality(own)
+def qos_class(spec: PodSpec) -> str:
+    """Return "Guaranteed", "Burstable" or "BestEffort", like `qos.ComputePodQOS`."""
+    if pod_level := spec.get("resources"):
+        return _qos_class(pod_level)
     containers = [*spec.get("initContainers", ()), *(spec["containers"] or ())]
-    found = {_quality(container.get("resources", {})) for container in containers}
-    if not found:
+    classes = {_qos_class(container.get("resources", {})) for container in containers}
+    if not classes:
         return "BestEffort"
-    return found.pop() if len(found) == 1 else "Burstable"
+    return classes.pop() if len(classes) == 1 else "Burstable"
 
 
-def _quality(resources: Object) -> str:
+def _qos_class(resources: ResourceRequirements) -> str:
     requests, limits = resources.get("requests", {}), resources.get("limits", {})
-    found = set()
-    for name in _COUNTED:
+    classes = set()
+    for name in (CPU, MEMORY):
         request, limit = (parse_quantity(side.get(name, "0")).nano for side in (requests, limits))
         if request != limit:
             return "Burstable"
-        found.add("Guaranteed" if limit else "BestEffort")
-    return found.pop() if len(found) == 1 else "Burstable"
+        classes.add("Guaranteed" if limit else "BestEffort")
+    return classes.pop() if len(classes) == 1 else "Burstable"

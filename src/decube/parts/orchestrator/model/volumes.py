@@ -1,91 +1,117 @@
-"""What all that deals with persistent volumes has in common."""
+"""Facts about PersistentVolumes and their claims: classes, provisioning and CSI attachment."""
 
 from __future__ import annotations
 
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    is_terminating,
+    name_of,
+    namespace_of,
+    uid_of,
+)
+
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        CSIDriver,
+        CSIPersistentVolumeSource,
+        PersistentVolume,
+        PersistentVolumeClaim,
+        PersistentVolumeSpec,
+    )
 
-MADE_BY: Final = "pv.kubernetes.io/provisioned-by"
-WANTED_FROM: Final = "volume.kubernetes.io/storage-provisioner"
+PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
+STORAGE_PROVISIONER: Final = "volume.kubernetes.io/storage-provisioner"
 SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
-LOCAL: Final = "decube.io/local"
-"""Makes volumes on the disks of nodes."""
-OFFERS_LOCAL: Final = "agent.decube.io/volumes"
-"""The annotation of nodes whose agents know such volumes."""
-OLD_CLASS: Final = "volume.beta.kubernetes.io/storage-class"
-"""An annotation that named the class before there was a field for it."""
+BETA_STORAGE_CLASS: Final = "volume.beta.kubernetes.io/storage-class"
+"""The deprecated annotation that takes precedence over `spec.storageClassName`."""
+LOCAL_PROVISIONER: Final = "decube.io/local"
+"""The built-in provisioner, whose volumes are directories on the disks of nodes."""
+SUPPORTS_LOCAL_VOLUMES: Final = "agent.decube.io/volumes"
+"""The annotation of nodes whose agent supports the built-in provisioner."""
 
 
-def class_of(item: Object) -> str:
-    """Return the storage class of a claim or volume, "" if it has none."""
-    annotated = item["metadata"].get("annotations", {}).get(OLD_CLASS)
-    found: str = item["spec"].get("storageClassName", "") if annotated is None else annotated
-    return found
+def storage_class_of(volume_or_claim: PersistentVolume | PersistentVolumeClaim) -> str:
+    """Return the storage class of a volume or claim, or "". Like `GetPersistentVolumeClass`."""
+    annotated = annotations_of(volume_or_claim).get(BETA_STORAGE_CLASS)
+    return volume_or_claim["spec"].get("storageClassName", "") if annotated is None else annotated
 
 
-def is_wanted(claim: Object, provisioner: str) -> bool:
-    """Return whether a claim waits for a volume of a provisioner."""
-    wanted_from = claim["metadata"].get("annotations", {}).get(WANTED_FROM)
-    return bool(wanted_from == provisioner and not claim["spec"].get("volumeName"))
+def is_bound_to(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+    """Return whether a volume's `claimRef` has the uid of a claim.
 
-
-def belongs_to(volume: Object, claim: Object) -> bool:
-    """Return whether a volume is bound to a claim. A claim can name any volume."""
+    The claim's `volumeName` proves nothing, because its author can name any volume.
+    """
     reference = volume["spec"].get("claimRef") or {}
-    return bool(reference.get("uid") == claim["metadata"]["uid"])
+    return reference.get("uid") == uid_of(claim)
 
 
-def name_for(claim: Object) -> str:
-    """Return the name of the volume that is made for a claim."""
-    return f"pvc-{claim['metadata']['uid']}"
+def ephemeral_claim_name(pod_name: str, volume_name: str) -> str:
+    """Return the claim name of a generic ephemeral volume, like `ephemeral.VolumeClaimName`."""
+    return f"{pod_name}-{volume_name}"
 
 
-def volume_for(claim: Object, provisioner: str, source: Object) -> Object:
-    """Return a volume for a claim. `source` is the part of its spec that says where it is."""
-    metadata, spec = claim["metadata"], claim["spec"]
-    reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    reference |= {field: metadata[field] for field in ("namespace", "name", "uid")}
+def awaits_provisioner(claim: PersistentVolumeClaim, provisioner: str) -> bool:
+    """Return whether an unbound claim is waiting for this provisioner to create its volume."""
+    is_responsible = annotations_of(claim).get(STORAGE_PROVISIONER) == provisioner
+    return is_responsible and not claim["spec"].get("volumeName")
+
+
+def provisioned_volume_name(claim: PersistentVolumeClaim) -> str:
+    """Return the name of the dynamically provisioned volume of a claim."""
+    return f"pvc-{uid_of(claim)}"
+
+
+def provisioned_volume(
+    claim: PersistentVolumeClaim, provisioner: str, source: PersistentVolumeSpec
+) -> PersistentVolume:
+    """Return a new volume that is pre-bound to a claim. `source` is merged into its spec."""
+    spec = claim["spec"]
     return {
-        "metadata": {"name": name_for(claim), "annotations": {MADE_BY: provisioner}},
+        "metadata": {
+            "name": provisioned_volume_name(claim),
+            "annotations": {PROVISIONED_BY: provisioner},
+        },
         "spec": {
             "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "accessModes": spec["accessModes"],
             "storageClassName": spec.get("storageClassName", ""),
             "persistentVolumeReclaimPolicy": "Delete",
-            "claimRef": reference,
+            "claimRef": {
+                "apiVersion": "v1",
+                "kind": "PersistentVolumeClaim",
+                "namespace": namespace_of(claim),
+                "name": name_of(claim),
+                "uid": uid_of(claim),
+            },
             **source,
         },
     }
 
 
-def is_left(volume: Object, provisioner: str) -> bool:
-    """Return whether a volume of a provisioner has to go, because its claim is gone."""
-    metadata = volume["metadata"]
-    return bool(
-        metadata.get("annotations", {}).get(MADE_BY) == provisioner
+def should_delete_volume(volume: PersistentVolume, provisioner: str) -> bool:
+    """Return whether a provisioner must delete its volume: `Released`, with the policy `Delete`."""
+    return (
+        annotations_of(volume).get(PROVISIONED_BY) == provisioner
         and volume.get("status", {}).get("phase") == "Released"
         and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
-        and not metadata.get("deletionTimestamp")
+        and not is_terminating(volume)
     )
 
 
-# MERGED What the controller and the agents know about attaching CSI volumes to nodes.
-
-
-def must_attach(driver: Object | None) -> bool:
-    """Return whether the volumes of a driver are attached to a node before they are mounted."""
+def requires_attachment(driver: CSIDriver | None) -> bool:
+    """Return a CSI driver's `attachRequired`, which is true without a CSIDriver object."""
     return driver is None or driver["spec"].get("attachRequired") is not False
 
 
-def attachment_name(source: Object, node: str) -> str:
-    """Return the name of the VolumeAttachment of a volume and a node."""
-    text = f"{source['volumeHandle']}{source['driver']}{node}"
-    return f"csi-{sha256(text.encode()).hexdigest()}"
+def attachment_name(source: CSIPersistentVolumeSource, node: str) -> str:
+    """Return the name of the VolumeAttachment of a volume and a node, like `getAttachmentName`."""
+    identity = f"{source['volumeHandle']}{source['driver']}{node}"
+    return f"csi-{sha256(identity.encode()).hexdigest()}"
 
 
-def name_in_use(handle: str, driver: str) -> str:
-    """Return how the status of a node names a mounted volume."""
+def unique_volume_name(handle: str, driver: str) -> str:
+    """Return the name of a CSI volume in a node's `volumesInUse` and `volumesAttached`."""
     return f"kubernetes.io/csi/{driver}^{handle}"

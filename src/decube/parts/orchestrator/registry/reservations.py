@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import NODES, SERVICES
-from decube.parts.orchestrator.model.networks import ADDRESSES, PORTS
+from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS
 from decube.parts.orchestrator.registry.address_objects import (
     address_key,
     put_address,
@@ -31,7 +31,7 @@ from decube.store.types import Delete, KeyRange, Put, RangeRequest
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.model.networks import NumberRange
+    from decube.parts.orchestrator.model.networks import AllocationRange
     from decube.store.protocol import Store
     from decube.store.types import Operation
 
@@ -117,7 +117,7 @@ def _releases(names: list[str]) -> tuple[Operation, ...]:
 
 def _addresses(names: list[str]) -> list[str]:
     """Return the addresses among reservations."""
-    start = ADDRESSES.key("")
+    start = CLUSTER_IPS.key("")
     return [name.removeprefix(start) for name in names if name.startswith(start)]
 
 
@@ -130,7 +130,7 @@ async def _taken(store: Store) -> set[str]:
     everything = RangeRequest(range=KeyRange.prefix(_ROOT.encode()), keys_only=True)
     found = await store.range(everything)
     names = {_name_of(row.key) for row in found.kvs}
-    return names | {ADDRESSES.key(address) for address in await used_addresses(store)}
+    return names | {CLUSTER_IPS.key(address) for address in await used_addresses(store)}
 
 
 def _claims(service: Object) -> set[str]:
@@ -138,13 +138,13 @@ def _claims(service: Object) -> set[str]:
     spec = service["spec"]
     ports = [port.get("nodePort") for port in spec.get("ports", ())]
     return {
-        *(ADDRESSES.key(address) for address in spec.get("clusterIPs", ()) if address != "None"),
-        *(PORTS.key(port) for port in (*ports, spec.get("healthCheckNodePort")) if port),
+        *(CLUSTER_IPS.key(address) for address in spec.get("clusterIPs", ()) if address != "None"),
+        *(NODE_PORTS.key(port) for port in (*ports, spec.get("healthCheckNodePort")) if port),
     }
 
 
-def _allocated(numbers: NumberRange) -> str:
-    return f"provided {numbers.title} is already allocated"
+def _allocated(numbers: AllocationRange) -> str:
+    return f"provided {numbers.noun} is already allocated"
 
 
 class _Search:
@@ -169,7 +169,7 @@ class _Search:
             return
         if "clusterIPs" not in spec:
             text = f'failed to allocate a serviceIP for Service "{self._name}": range is full'
-            spec["clusterIP"] = self._any(ADDRESSES, text)
+            spec["clusterIP"] = self._any(CLUSTER_IPS, text)
             spec["clusterIPs"] = [spec["clusterIP"]]
         elif spec["clusterIPs"] != ["None"]:
             self._request_addresses(spec["clusterIPs"])
@@ -185,7 +185,7 @@ class _Search:
 
     def _request_addresses(self, addresses: list[str]) -> None:
         for address in addresses:
-            fault = self._request(ADDRESSES, address)
+            fault = self._request(CLUSTER_IPS, address)
             if fault:
                 text = f"failed to allocate IP {address}: {fault}"
                 self._refuse("spec.clusterIPs", addresses, text)
@@ -193,7 +193,7 @@ class _Search:
     def _fill_ports(self, spec: Object, *, is_new: bool) -> None:
         ports = spec.get("ports", [])
         for number, port in enumerate(ports):
-            if port.get("nodePort") and (fault := self._request(PORTS, port["nodePort"])):
+            if port.get("nodePort") and (fault := self._request(NODE_PORTS, port["nodePort"])):
                 self._refuse(f"spec.ports[{number}].nodePort", port["nodePort"], fault)
         if spec["type"] == "LoadBalancer" and not spec.get("allocateLoadBalancerNodePorts"):
             return
@@ -204,7 +204,7 @@ class _Search:
                 _limit(len(self.new))  # each search skips all earlier results
                 found = shared.get(port["port"]) if is_new else None
                 text = "failed to allocate a nodePort: range is full"
-                port["nodePort"] = found or int(self._any(PORTS, text))
+                port["nodePort"] = found or int(self._any(NODE_PORTS, text))
                 shared[port["port"]] = port["nodePort"]
 
     def _fill_health_port(self, spec: Object) -> None:
@@ -212,28 +212,28 @@ class _Search:
         port = spec.get("healthCheckNodePort")
         if not port:
             text = "failed to allocate a HealthCheck NodePort 0: range is full"
-            spec["healthCheckNodePort"] = int(self._any(PORTS, text))
+            spec["healthCheckNodePort"] = int(self._any(NODE_PORTS, text))
             return
         is_used = any(port == one.get("nodePort") for one in spec.get("ports", ()))
-        if fault := _allocated(PORTS) if is_used else self._request(PORTS, port):
+        if fault := _allocated(NODE_PORTS) if is_used else self._request(NODE_PORTS, port):
             text = f"failed to allocate requested HealthCheck NodePort {port}: {fault}"
             raise internal_error(text)
 
-    def _request(self, numbers: NumberRange, text: str | int) -> str:
+    def _request(self, numbers: AllocationRange, text: str | int) -> str:
         """Reserve a number that the client wants, and return why that is impossible."""
         name = numbers.key(text)
         if name in self._own or name in self.new:
             return ""
-        if not numbers.has(text):
-            return numbers.fault
+        if not numbers.contains(text):
+            return numbers.out_of_range_message
         if name in self._taken:
             return _allocated(numbers)
         self.new.add(name)
         return ""
 
-    def _any(self, numbers: NumberRange, fault: str) -> str:
+    def _any(self, numbers: AllocationRange, fault: str) -> str:
         """Reserve a free number. Raises `StatusError`."""
-        text = numbers.free(self._start, self._taken | self._own | self.new)
+        text = numbers.next_free(self._start, self._taken | self._own | self.new)
         if text is None:
             raise internal_error(fault)
         self.new.add(numbers.key(text))

@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from decube.model.selector import Operator, Requirement, Selector
+from decube.parts.orchestrator.model.node_affinity import RequiredNodeAffinity
 from decube.parts.orchestrator.scheduler.requests import compared_requests_of, requests_of
 from decube.parts.orchestrator.scheduler.stored import Spread
 
@@ -23,13 +24,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.model.label_selector import LabelSelector
+    from decube.parts.orchestrator.model.api import PreferredSchedulingTerm, Toleration
     from decube.parts.orchestrator.scheduler.stored import (
-        NodeTerms,
         Pod,
         PodSpec,
         PodTerm,
-        PreferredNodes,
-        Toleration,
     )
     from decube.parts.orchestrator.scheduler.stored import Port as HostPort
 
@@ -92,6 +91,7 @@ class Demand:
     namespace: str
     labels: Mapping[str, str]
     spec: PodSpec
+    node_affinity: RequiredNodeAffinity
     is_terminating: bool
     requests: Mapping[str, int]
     compared: tuple[int, int]
@@ -126,16 +126,10 @@ class Demand:
         return self.spec.tolerations
 
     @property
-    def node_terms(self) -> NodeTerms | None:
-        """The terms of which a node must meet one."""
-        affinity = self.spec.affinity.node_affinity
-        return affinity.required_during_scheduling_ignored_during_execution
-
-    @property
-    def preferred_nodes(self) -> tuple[PreferredNodes, ...]:
+    def preferred_nodes(self) -> list[PreferredSchedulingTerm]:
         """The nodes that the pod prefers."""
         affinity = self.spec.affinity.node_affinity
-        return affinity.preferred_during_scheduling_ignored_during_execution
+        return affinity.get("preferredDuringSchedulingIgnoredDuringExecution", [])
 
     @property
     def depends_on_pods(self) -> bool:
@@ -198,6 +192,7 @@ def _demand(pod: Pod, spec: PodSpec, *, is_terminating: bool) -> Demand:
         namespace=pod.metadata.namespace,
         labels=pod.metadata.labels,
         spec=spec,
+        node_affinity=RequiredNodeAffinity(msgspec.to_builtins(spec)),
         is_terminating=is_terminating,
         requests=requests_of(spec),
         compared=compared_requests_of(spec),

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
+from decube.parts.orchestrator.model.taints import TAINT_UNSCHEDULABLE, find_toleration
 from decube.parts.orchestrator.scheduler import neighbours
 from decube.parts.orchestrator.scheduler.cluster import key_of
 from decube.parts.orchestrator.scheduler.requests import PODS
-from decube.parts.orchestrator.scheduler.requirements import UNSCHEDULABLE, tolerates
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -99,7 +99,10 @@ def judge(cluster: Cluster, demand: Demand) -> Verdict:
 def _refusals(cluster: Cluster, demand: Demand) -> Iterator[tuple[Refusal, ...]]:
     """Return the refusals of each filter that concerns the pod."""
     matching = cluster.matching
-    if not tolerates(demand.tolerations, UNSCHEDULABLE):
+    if (
+        find_toleration(demand.tolerations, {"key": TAINT_UNSCHEDULABLE, "effect": "NoSchedule"})
+        is None
+    ):
         yield (_final("node(s) were unschedulable", matching.cordoned()),)
     yield (_final("node(s) had untolerated taint(s)", ~matching.tolerated(demand)),)
     reason = "node(s) didn't match Pod's node affinity/selector"

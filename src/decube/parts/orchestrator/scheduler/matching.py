@@ -10,8 +10,8 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from decube.model.selector import Selector
-from decube.parts.orchestrator.scheduler.requirements import covers, meets, tolerates
+from decube.parts.orchestrator.model.node_affinity import NodeTermMatcher
+from decube.parts.orchestrator.model.taints import find_toleration, untolerated_taints
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -54,15 +54,11 @@ class Matching:
         return found
 
     def _select(self, demand: Demand) -> Flags:
-        labels, wanted = Selector.equal_to(demand.spec.node_selector), demand.node_terms
-        if labels.is_everything and wanted is None:
+        affinity = demand.node_affinity
+        if affinity.matches_all:
             return np.ones(self._nodes.size, np.bool_)
-        terms = () if wanted is None else wanted.node_selector_terms
         return self._each(
-            lambda node: (
-                labels.matches(node.metadata.labels)
-                and (wanted is None or any(meets(node, term) for term in terms))
-            )
+            lambda node: affinity.matches(node.metadata.name, node.metadata.labels)
         ).astype(np.bool_)
 
     def _each(self, value: Callable[[Node], int]) -> Numbers:
@@ -78,7 +74,7 @@ class Matching:
         found = self._tolerated.get(demand)
         if found is None:
             sets = [
-                all(tolerates(demand.tolerations, taint) for taint in taints)
+                not untolerated_taints(taints, demand.tolerations)
                 for taints in self._nodes.taint_sets
             ]
             found = self._tolerated[demand] = np.array(sets)[self._nodes.taints]
@@ -89,19 +85,25 @@ class Matching:
         self._refresh()
         found = self._preferred.get(demand)
         if found is None:
-            terms = demand.preferred_nodes
+            terms = [
+                (term["weight"], NodeTermMatcher(term["preference"]))
+                for term in demand.preferred_nodes
+            ]
             found = self._preferred[demand] = self._each(
-                lambda node: sum(one.weight for one in terms if meets(node, one.preference))
+                lambda node: sum(
+                    weight
+                    for weight, term in terms
+                    if term.matches(node.metadata.name, node.metadata.labels)
+                )
             )
         return found
 
     def discouraging_taints(self, demand: Demand) -> Numbers:
         """Return the number of each node's taints that a pod would rather avoid."""
-        tolerations = [one for one in demand.tolerations if one.effect in ("", "PreferNoSchedule")]
         sets = [
             sum(
-                taint.effect == "PreferNoSchedule"
-                and not any(covers(one, taint) for one in tolerations)
+                taint["effect"] == "PreferNoSchedule"
+                and find_toleration(demand.tolerations, taint) is None
                 for taint in taints
             )
             for taints in self._nodes.taint_sets

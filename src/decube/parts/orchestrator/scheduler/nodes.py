@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from numpy.typing import NDArray
 
-    from decube.parts.orchestrator.scheduler.stored import Taint
+    from decube.parts.orchestrator.model.api import Taint
 
     Flags = NDArray[np.bool_]
     Numbers = NDArray[np.int64]
@@ -74,9 +74,10 @@ class NodeTable:
         columns = [self.column_of(name) for name in amounts]
         self.allocatable[row] = 0
         self.allocatable[row, columns] = list(amounts.values())
-        if node.spec.taints not in self.taint_sets:
-            self.taint_sets.append(node.spec.taints)
-        self.taints[row] = self.taint_sets.index(node.spec.taints)
+        taints = tuple(map(_without_time, node.spec.taints))
+        if taints not in self.taint_sets:
+            self.taint_sets.append(taints)
+        self.taints[row] = self.taint_sets.index(taints)
         self._changed()
         return True
 
@@ -148,6 +149,11 @@ def in_domain(domains: Numbers, counts: Numbers) -> Numbers:
     sums = np.bincount(domains, counts)
     sums[0] = 0
     return sums[domains].astype(np.int64)
+
+
+def _without_time(taint: Taint) -> Taint:
+    """Return a taint without `timeAdded`, so that equally tainted nodes share a set."""
+    return {"key": taint["key"], "value": taint.get("value", ""), "effect": taint["effect"]}
 
 
 def _facts(node: Node) -> tuple[Mapping[str, str], object, Mapping[str, str], object]:

@@ -7,45 +7,11 @@ from typing import Literal
 import msgspec
 
 from decube.model.label_selector import LabelSelector
+from decube.parts.orchestrator.model.api import NodeAffinity, Taint, Toleration
 
 
 class _Part(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     pass
-
-
-class Expression(_Part, frozen=True):
-    """A condition on a label or field of a node."""
-
-    key: str = ""
-    operator: str = ""
-    values: tuple[str, ...] = ()
-
-
-class NodeTerm(_Part, frozen=True):
-    """Conditions that a node must all meet."""
-
-    match_expressions: tuple[Expression, ...] = ()
-    match_fields: tuple[Expression, ...] = ()
-
-
-class PreferredNodes(_Part, frozen=True):
-    """Nodes that are better by a weight."""
-
-    weight: int = 0
-    preference: NodeTerm = NodeTerm()
-
-
-class NodeTerms(_Part, frozen=True):
-    """A node must meet one of the terms."""
-
-    node_selector_terms: tuple[NodeTerm, ...] = ()
-
-
-class NodeAffinity(_Part, frozen=True):
-    """The nodes that a pod wants."""
-
-    required_during_scheduling_ignored_during_execution: NodeTerms | None = None
-    preferred_during_scheduling_ignored_during_execution: tuple[PreferredNodes, ...] = ()
 
 
 class PodTerm(_Part, frozen=True):
@@ -76,18 +42,9 @@ class PodAffinity(_Part, frozen=True):
 class Affinity(_Part, frozen=True):
     """All that a pod wants of its place."""
 
-    node_affinity: NodeAffinity = NodeAffinity()
+    node_affinity: NodeAffinity = {}
     pod_affinity: PodAffinity = PodAffinity()
     pod_anti_affinity: PodAffinity = PodAffinity()
-
-
-class Toleration(_Part, frozen=True):
-    """Taints that a pod tolerates."""
-
-    key: str = ""
-    operator: str = ""
-    value: str = ""
-    effect: str = ""
 
 
 class Port(_Part, frozen=True):
@@ -200,14 +157,6 @@ class Pod(_Part, frozen=True):
     metadata: Metadata = Metadata()
     spec: PodSpec = PodSpec()
     status: PodStatus = PodStatus()
-
-
-class Taint(_Part, frozen=True):
-    """What keeps pods off a node."""
-
-    key: str = ""
-    value: str = ""
-    effect: str = ""
 
 
 class NodeSpec(_Part, frozen=True):

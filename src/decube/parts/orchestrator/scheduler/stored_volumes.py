@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from decube.model.label_selector import LabelSelector
-from decube.parts.orchestrator.scheduler.stored import Amounts, NodeTerms, Owner
+from decube.parts.orchestrator.model.api import NodeSelector
+from decube.parts.orchestrator.scheduler.stored import Amounts, Owner
 
 
 class _Part(msgspec.Struct, frozen=True, rename="camel"):
@@ -54,7 +55,7 @@ class ClaimReference(_Part, frozen=True):
 class VolumeNodes(_Part, frozen=True):
     """The nodes from which a volume can be used."""
 
-    required: NodeTerms | None = None
+    required: NodeSelector | None = None
 
 
 class CsiSource(_Part, frozen=True):

@@ -12,10 +12,10 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
+from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.scheduler.new_volumes import allowed, with_storage
-from decube.parts.orchestrator.scheduler.requirements import meets
 from decube.parts.orchestrator.scheduler.volume_uses import Known, VolumeUses
 
 if TYPE_CHECKING:
@@ -110,12 +110,13 @@ class Volumes:
         """Return the nodes from which a volume can be used."""
         if volume is None:
             return np.zeros(self._nodes.size, np.bool_)
-        terms = volume.spec.node_affinity.required
-        if terms is None:
+        required = volume.spec.node_affinity.required
+        if required is None:
             return np.ones(self._nodes.size, np.bool_)
+        matcher = NodeSelectorMatcher(required)
         return np.array(
             [
-                any(meets(node, term) for term in terms.node_selector_terms)
+                matcher.matches(node.metadata.name, node.metadata.labels)
                 for node in self._nodes.nodes
             ]
         )

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.nodes import PROVIDER
-from decube.parts.orchestrator.model.version import KUBERNETES
+from decube.parts.orchestrator.model.nodes import SIMULATED_PROVIDER
+from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -66,7 +66,10 @@ def node_of(shape: NodeShape, number: int, now: datetime) -> Object:
                 "topology.kubernetes.io/zone": zone,
             },
         },
-        "spec": {"podCIDR": f"{pod_range(number)}.0/24", "providerID": f"{PROVIDER}{name}"},
+        "spec": {
+            "podCIDR": f"{pod_range(number)}.0/24",
+            "providerID": f"{SIMULATED_PROVIDER}{name}",
+        },
         "status": status_of(shape, number, now),
     }
 
@@ -109,7 +112,7 @@ def status_of(shape: NodeShape, number: int, now: datetime) -> dict[str, Any]:
             "kernelVersion": "6.12.0",
             "osImage": "Simulated Linux",
             "containerRuntimeVersion": "simulated://1.0.0",
-            "kubeletVersion": KUBERNETES,
+            "kubeletVersion": KUBERNETES_VERSION,
             "kubeProxyVersion": "",
             "operatingSystem": "linux",
             "architecture": "amd64",

@@ -14,7 +14,12 @@ import structlog
 from decube.client.kubernetes.following import Follower
 from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unauthenticated
-from decube.parts.orchestrator.model.volumes import is_left, is_wanted, name_for, volume_for
+from decube.parts.orchestrator.model.volumes import (
+    awaits_provisioner,
+    provisioned_volume,
+    provisioned_volume_name,
+    should_delete_volume,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -82,18 +87,18 @@ Request = tuple[str, str, "Object | None"]
 
 def _make(claim: Object) -> Request | None:
     """Return the request for the volume of a claim that waits for one."""
-    if not is_wanted(claim, PROVISIONER):
+    if not awaits_provisioner(claim, PROVISIONER):
         return None
     source = {
         "volumeMode": claim["spec"].get("volumeMode", "Filesystem"),
-        "hostPath": {"path": f"/simulated/{name_for(claim)}"},
+        "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
     }
     names = {"apiVersion": "v1", "kind": "PersistentVolume"}
-    return "POST", VOLUMES.path(), names | volume_for(claim, PROVISIONER, source)
+    return "POST", VOLUMES.path(), names | provisioned_volume(claim, PROVISIONER, source)
 
 
 def _delete(volume: Object) -> Request | None:
     """Return the request that deletes a volume whose claim is gone."""
-    if not is_left(volume, PROVISIONER):
+    if not should_delete_volume(volume, PROVISIONER):
         return None
     return "DELETE", VOLUMES.path(name=volume["metadata"]["name"]), None

@@ -9,9 +9,9 @@ import pytest
 from decube.parts.orchestrator.agent.volumes.local_plan import plan_volume
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
-    State,
+    DirectoryState,
     VolumeRecord,
-    metadata_on,
+    local_volume_metadata,
 )
 
 RECORD = VolumeRecord(generation=3, claim_uid="claim", pod_uid="pod")
@@ -23,10 +23,10 @@ def volume(
     policy: str = "Delete",
     deleted: str = "",
     generation: int = 3,
-    state: State = State.PRESENT,
+    state: DirectoryState = DirectoryState.PRESENT,
 ) -> dict[str, Any]:
     """Return a volume. `deleted` is "volume", or the uid of a claim."""
-    metadata = metadata_on("one", "data", state, generation)
+    metadata = local_volume_metadata("one", "data", state, generation)
     if deleted == "volume":
         metadata["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     elif deleted:
@@ -43,27 +43,30 @@ def volume(
 @pytest.mark.parametrize(
     ("item", "expected"),
     [
-        (volume("Released", deleted="claim"), State.DELETED),
-        (volume("Released", deleted="volume"), State.DELETED),
-        (volume("Released"), State.PRESENT),  # The store only lacks the claim.
-        (volume("Released", deleted="a former claim"), State.PRESENT),
-        (volume("Released", deleted="claim", policy="Retain"), State.PRESENT),
-        (volume("Released", deleted="volume", policy="Retain"), State.PRESENT),
-        (volume("Bound", deleted="claim"), State.PRESENT),
-        (volume("Bound", deleted="volume"), State.PRESENT),
-        (volume("Pending", deleted="volume"), State.PRESENT),
-        (volume("Released", deleted="claim", generation=2), State.KEPT),
+        (volume("Released", deleted="claim"), DirectoryState.DELETED),
+        (volume("Released", deleted="volume"), DirectoryState.DELETED),
+        (volume("Released"), DirectoryState.PRESENT),  # The store only lacks the claim.
+        (volume("Released", deleted="a former claim"), DirectoryState.PRESENT),
+        (volume("Released", deleted="claim", policy="Retain"), DirectoryState.PRESENT),
+        (volume("Released", deleted="volume", policy="Retain"), DirectoryState.PRESENT),
+        (volume("Bound", deleted="claim"), DirectoryState.PRESENT),
+        (volume("Bound", deleted="volume"), DirectoryState.PRESENT),
+        (volume("Pending", deleted="volume"), DirectoryState.PRESENT),
+        (volume("Released", deleted="claim", generation=2), DirectoryState.KEPT),
     ],
 )
-def test_what_deletes_a_directory(item: dict[str, Any], expected: State) -> None:
+def test_what_deletes_a_directory(item: dict[str, Any], expected: DirectoryState) -> None:
     assert plan_volume(item, RECORD, exists=True).state == expected
 
 
 def test_only_a_pending_volume_gets_an_empty_directory() -> None:
-    pending = volume("Bound", state=State.PENDING)
-    assert plan_volume(pending, None, exists=False).state == State.PENDING
-    assert plan_volume(pending, None, exists=False, pod_uid="pod").state == State.PRESENT
-    assert plan_volume(volume("Bound"), None, exists=False, pod_uid="pod").state == State.MISSING
+    pending = volume("Bound", state=DirectoryState.PENDING)
+    assert plan_volume(pending, None, exists=False).state == DirectoryState.PENDING
+    assert plan_volume(pending, None, exists=False, pod_uid="pod").state == DirectoryState.PRESENT
+    assert (
+        plan_volume(volume("Bound"), None, exists=False, pod_uid="pod").state
+        == DirectoryState.MISSING
+    )
 
 
 def test_a_restored_volume_catches_up_unless_it_was_retained_since() -> None:

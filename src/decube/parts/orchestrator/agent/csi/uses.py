@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from decube.parts.orchestrator.agent.csi.driver import KNOWS_WRITERS, SETS_GROUP
 from decube.parts.orchestrator.agent.csi.places import Record
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.model.volumes import attachment_name, must_attach
+from decube.parts.orchestrator.model.volumes import attachment_name, requires_attachment
 from decube.pb.csi.csi_pb2 import VolumeCapability
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def use_of_claimed(volume: Object, driver: Object | None, node: str, *, is_read_
         volume_handle=source["volumeHandle"],
         driver_name=source["driver"],
         node_name=node,
-        attachment_id=attachment_name(source, node) if must_attach(driver) else "",
+        attachment_id=attachment_name(source, node) if requires_attachment(driver) else "",
         is_block=spec.get("volumeMode") == "Block",
     )
     return Use(

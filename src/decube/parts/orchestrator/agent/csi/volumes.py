@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.csi.uses import (
     wants_renewal,
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.volumes import name_in_use
+from decube.parts.orchestrator.model.volumes import unique_volume_name
 from decube.pb.csi import csi_pb2 as pb
 
 if TYPE_CHECKING:
@@ -229,7 +229,7 @@ class CsiVolumes:
 
     async def _write_in_use(self) -> None:
         names = {
-            name_in_use(one.volume_handle, one.driver_name)
+            unique_volume_name(one.volume_handle, one.driver_name)
             for _, one in self._places.own_records()
             if one.attachment_id
         }

@@ -19,7 +19,7 @@ import structlog
 
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.programs import run_program
-from decube.parts.orchestrator.model.networks import NETWORK, POD_NETWORK
+from decube.parts.orchestrator.model.networks import POD_NETWORK, SERVICE_NETWORK
 from decube.parts.orchestrator.service_proxy.programs import commit, has_rules
 
 if TYPE_CHECKING:
@@ -70,14 +70,14 @@ async def ensure_bridge(pod_range: str) -> None:
         # A bridge without a hardware address of its own changes it with each pod.
         hardware = ":".join(f"{byte:02x}" for byte in (2, *network.network_address.packed, 1))
         await run_program("ip", "link", "add", BRIDGE, "address", hardware, "type", "bridge")
-    if {pod_range, str(NETWORK)} <= await _routes_to_bridge():
+    if {pod_range, str(SERVICE_NETWORK)} <= await _routes_to_bridge():
         return
     gateway = network.network_address + 1
     lines = (
         f"link set {BRIDGE} up\n"
         f"address replace {gateway}/{network.prefixlen} dev {BRIDGE}\n"
         # Connections of the machine itself to Services need a way before nftables sees them.
-        f"route replace {NETWORK} dev {BRIDGE}\n"
+        f"route replace {SERVICE_NETWORK} dev {BRIDGE}\n"
     )
     await run_program("ip", "-batch", "-", text=lines)
     if pod_range not in await _routes_to_bridge():  # Only a new address brings its route.
@@ -160,7 +160,7 @@ def _way_out(pod_range: str) -> str:
 {WAY_OUT_REMOVAL}table ip decube_pods {{
   chain out {{
     type nat hook postrouting priority srcnat + 1;
-    ip saddr {pod_range} ip daddr != {{ {POD_NETWORK}, {NETWORK} }} masquerade fully-random;
+    ip saddr {pod_range} ip daddr != {{ {POD_NETWORK}, {SERVICE_NETWORK} }} masquerade fully-random;
   }}
 }}
 """

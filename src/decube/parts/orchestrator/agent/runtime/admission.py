@@ -9,14 +9,19 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.resource_lists import added, amounts_of_pod, read_amounts
+from decube.parts.orchestrator.model.pods import is_scheduled
+from decube.parts.orchestrator.model.resource_lists import (
+    add_resources,
+    parse_resources,
+    pod_requests,
+)
 from decube.parts.orchestrator.registry.strategies.core.values import SAFE_SYSCTLS_SINCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.model.resource_lists import Amounts
+    from decube.parts.orchestrator.model.resource_lists import ResourceList
 
 _CRITICAL: Final = 2_000_000_000
 """The node does not work without pods of this priority. A kubelet also takes them when full."""
@@ -55,9 +60,9 @@ class Admission(NamedTuple):
             for one in map(_dotted, self.sysctls)
         )
 
-    def _shortage(self, wanted: Amounts, others: list[Amounts]) -> Refusal | None:
+    def _shortage(self, wanted: ResourceList, others: list[ResourceList]) -> Refusal | None:
         """Return the first resource that is short. Those that the node does not list are free."""
-        allocatable = read_amounts(self.allocatable())
+        allocatable = parse_resources(self.allocatable())
         for name in sorted(wanted.keys() & allocatable.keys()):
             requested, capacity = wanted[name], allocatable[name]
             used = capacity._replace(nano=sum(one[name].nano for one in others if name in one))
@@ -69,15 +74,8 @@ class Admission(NamedTuple):
         return None
 
 
-def is_scheduled(pod: Object) -> bool:
-    """Return whether a scheduler has chosen the node of a pod."""
-    conditions = pod.get("status", {}).get("conditions") or ()
-    return any((one["type"], one["status"]) == ("PodScheduled", "True") for one in conditions)
-
-
-def _requests_of(pod: Object) -> Amounts:
-    more = read_amounts({**pod["spec"].get("overhead", {}), "pods": "1"})
-    return added(amounts_of_pod(pod["spec"], "requests"), more)
+def _requests_of(pod: Object) -> ResourceList:
+    return add_resources(pod_requests(pod["spec"]), parse_resources({"pods": "1"}))
 
 
 def _dotted(name: str) -> str:

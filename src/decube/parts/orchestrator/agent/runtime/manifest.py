@@ -13,7 +13,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.pods import needs_of
+from decube.parts.orchestrator.model.pods import referenced_objects
 from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.metadata import begin, refuse_invalid
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -46,7 +46,7 @@ def _pod_of(sent: Object, uid: str, node: str, now: datetime) -> Object:
     """Return a validated pod. Raises `StatusError` and `Invalid`."""
     pod = accept(PODS, sent, WriteOptions(validation="Strict"))
     _complete(pod, uid, node, now)
-    if needs := needs_of(pod):
+    if needs := referenced_objects(pod):
         title, _, name = min(needs)
         raise Invalid(f"a static pod runs without the API, so it cannot refer to {title}/{name}")
     return pod

@@ -13,11 +13,11 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.cancellation import is_being_cancelled
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.runtime.admission import is_scheduled
 from decube.parts.orchestrator.agent.runtime.ending import active_s_left, end, grace_s
 from decube.parts.orchestrator.agent.runtime.planning import ENDED, is_lost, plan
 from decube.parts.orchestrator.agent.runtime.starting import Blocked, Starter
 from decube.parts.orchestrator.agent.runtime.statuses import Seen, crash_loop, status_of
+from decube.parts.orchestrator.model.pods import is_scheduled
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

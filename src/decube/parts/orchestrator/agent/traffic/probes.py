@@ -19,7 +19,7 @@ from decube.containers.simulated import namespaces
 from decube.kit.errors import Unavailable, system_reason
 from decube.parts.orchestrator.agent.network.api_address import API_PORT
 from decube.parts.orchestrator.agent.network.running import DNS_PORT
-from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, NETWORK
+from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, SERVICE_NETWORK
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.containers.simulated.network import PodNetworks
 
 PORT: Final = 8080
-SERVICE_ADDRESS: Final = str(NETWORK.network_address)
+SERVICE_ADDRESS: Final = str(SERVICE_NETWORK.network_address)
 """No real Service gets the first address of the network."""
 SERVICE_PORT: Final = 80
 API_NAME: Final = "kubernetes.default.svc.cluster.local"

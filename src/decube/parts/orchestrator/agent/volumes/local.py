@@ -24,7 +24,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     NODE_LABEL,
     ORPHANS,
     STATE,
-    State,
+    DirectoryState,
     VolumeRecord,
     is_local,
     node_of_volume,
@@ -118,7 +118,9 @@ class LocalVolumes:
         """Reconcile the volumes whose objects have changed, or disagree with the disk."""
         on_disk = await asyncio.to_thread(self._storage.names)
         volumes = self._watched.objects.items()
-        present = {name for (_, name), volume in volumes if state_of(volume) == State.PRESENT}
+        present = {
+            name for (_, name), volume in volumes if state_of(volume) == DirectoryState.PRESENT
+        }
         outdated = self._outdated | (on_disk ^ (present | self._orphans.keys()))
         self._outdated, self._failures = set(), {}
         for name in sorted(outdated):
@@ -169,11 +171,11 @@ class LocalVolumes:
                 self._orphans[name] = record or VolumeRecord()
             return
         plan = plan_volume(volume, record, exists=exists, pod_uid=pod_uid)
-        if plan.state == State.DELETED:
+        if plan.state == DirectoryState.DELETED:
             await asyncio.to_thread(storage.remove, name)
-        elif plan.state == State.PRESENT and not exists:
+        elif plan.state == DirectoryState.PRESENT and not exists:
             await asyncio.to_thread(storage.create, name)
-        elif plan.state == State.MISSING:
+        elif plan.state == DirectoryState.MISSING:
             self._missing[name] = f"{storage.path(name)} is missing"
         annotations = {STATE: str(plan.state)}
         if plan.record is not None:

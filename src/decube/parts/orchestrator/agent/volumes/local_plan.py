@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from msgspec.structs import replace
 
 from decube.parts.orchestrator.model.local_volumes import (
-    State,
+    DirectoryState,
     VolumeRecord,
     generation_of,
     is_deletion_requested,
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 class VolumePlan(NamedTuple):
     """The state that the directory must have, and its new record if it gets one."""
 
-    state: State
+    state: DirectoryState
     record: VolumeRecord | None = None
 
 
@@ -35,16 +35,18 @@ def plan_volume(
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation
     if is_deletion_requested(volume):
-        return VolumePlan(State.KEPT if exists and is_restored else State.DELETED)
-    if not exists and state_of(volume) != State.PENDING:
-        return VolumePlan(State.MISSING)
+        return VolumePlan(DirectoryState.KEPT if exists and is_restored else DirectoryState.DELETED)
+    if not exists and state_of(volume) != DirectoryState.PENDING:
+        return VolumePlan(DirectoryState.MISSING)
     if not exists and not pod_uid:
-        return VolumePlan(State.PENDING)
+        return VolumePlan(DirectoryState.PENDING)
     is_same = (current.claim_uid, current.policy) == (last.claim_uid, last.policy)
     if is_restored and not is_same and current.policy == "Delete":
         # A restore has undone a Retain or an adoption. The old generation keeps the files safe.
-        return VolumePlan(State.PRESENT)
+        return VolumePlan(DirectoryState.PRESENT)
     pod_uid = pod_uid or last.pod_uid
     is_changed = not is_same or pod_uid != last.pod_uid
     generation = max(generation, last.generation) + is_changed
-    return VolumePlan(State.PRESENT, replace(current, generation=generation, pod_uid=pod_uid))
+    return VolumePlan(
+        DirectoryState.PRESENT, replace(current, generation=generation, pod_uid=pod_uid)
+    )

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.resource_lists import read_amounts
+from decube.parts.orchestrator.model.resource_lists import parse_resources
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -154,7 +154,7 @@ def _requests_of(pods: Iterable[Object], target: Target) -> dict[str, int]:
 
 def _request_of(pod: Object, target: Target) -> int:
     name, spec, resource = pod["metadata"]["name"], pod["spec"], target.resource
-    own = read_amounts(spec.get("resources", {}).get("requests"))
+    own = parse_resources(spec.get("resources", {}).get("requests"))
     if own and not target.container:
         if resource not in own:
             raise Unknown(f"missing pod-level request for {resource} in Pod {name}")
@@ -167,7 +167,7 @@ def _request_of(pod: Object, target: Target) -> int:
         raise Unknown(f"container {target.container} not found in Pod {name}")
     total = 0
     for container in containers:
-        requests = read_amounts(container.get("resources", {}).get("requests"))
+        requests = parse_resources(container.get("resources", {}).get("requests"))
         if resource not in requests:
             text = f"missing request for {resource} in container {container['name']} of Pod {name}"
             raise Unknown(text)

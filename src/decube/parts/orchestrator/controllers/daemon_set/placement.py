@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import msgspec
-
-from decube.model.selector import Selector
-from decube.parts.orchestrator.scheduler.requirements import meets, tolerates
-from decube.parts.orchestrator.scheduler.stored import Node, PodSpec, Toleration
+from decube.parts.orchestrator.model.metadata import labels_of, name_of
+from decube.parts.orchestrator.model.node_affinity import RequiredNodeAffinity
+from decube.parts.orchestrator.model.taints import untolerated_taints
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -36,26 +34,18 @@ class Places:
     """Decides about nodes for one template."""
 
     def __init__(self, template: Object) -> None:
-        self._spec = msgspec.convert(template["spec"], PodSpec)
-        tolerated = tolerations(template["spec"])
-        self._tolerations = msgspec.convert(tolerated, tuple[Toleration, ...])
-        self._labels = Selector.equal_to(self._spec.node_selector)
+        spec = template["spec"]
+        self._node_name = spec.get("nodeName", "")
+        self._tolerations = tolerations(spec)
+        self._affinity = RequiredNodeAffinity(spec)
 
     def fit(self, item: Object) -> Fit:
         """Return what a node does with the pod."""
-        node, spec = msgspec.convert(item, Node), self._spec
-        wanted = spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution
-        if (
-            spec.node_name not in ("", node.metadata.name)
-            or not self._labels.matches(node.metadata.labels)
-            or (
-                wanted is not None
-                and not any(meets(node, term) for term in wanted.node_selector_terms)
-            )
-        ):
+        name = name_of(item)
+        if self._node_name not in ("", name) or not self._affinity.matches(name, labels_of(item)):
             return Fit(starts=False, stays=False)
-        repelling = [one for one in node.spec.taints if not tolerates(self._tolerations, one)]
-        stays = not any(one.effect == "NoExecute" for one in repelling)
+        repelling = untolerated_taints(item.get("spec", {}).get("taints", ()), self._tolerations)
+        stays = not any(taint["effect"] == "NoExecute" for taint in repelling)
         return Fit(starts=not repelling, stays=stays)
 
 

@@ -23,7 +23,11 @@ from decube.parts.orchestrator.model.kinds import (
     VOLUME_ATTACHMENTS,
 )
 from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.model.volumes import attachment_name, must_attach, name_in_use
+from decube.parts.orchestrator.model.volumes import (
+    attachment_name,
+    requires_attachment,
+    unique_volume_name,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -71,7 +75,7 @@ class VolumeAttachments:
         if source is None:
             return Plan()
         wanted: set[str] = set()
-        if must_attach(world.get(CSI_DRIVERS, "", source["driver"])):
+        if requires_attachment(world.get(CSI_DRIVERS, "", source["driver"])):
             wanted = _nodes_with_pods(item, world)
         plan, name = Plan(), name_of(item)
         present = [
@@ -123,7 +127,9 @@ def _left_s(source: Object, node: Object | None, world: Snapshot) -> float | Non
     if node is None:
         return None
     status = node.get("status", {})
-    if name_in_use(source["volumeHandle"], source["driver"]) not in status.get("volumesInUse", ()):
+    if unique_volume_name(source["volumeHandle"], source["driver"]) not in status.get(
+        "volumesInUse", ()
+    ):
         return None
     if is_out_of_service(node):
         return None

@@ -31,7 +31,12 @@ from decube.parts.orchestrator.model.kinds import (
     STORAGE_CLASSES,
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.model.volumes import MADE_BY, SELECTED_NODE, WANTED_FROM, class_of
+from decube.parts.orchestrator.model.volumes import (
+    PROVISIONED_BY,
+    SELECTED_NODE,
+    STORAGE_PROVISIONER,
+    storage_class_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -47,7 +52,7 @@ _COMPLETED: Final = "pv.kubernetes.io/bind-completed"
 _BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
 _PROVISIONERS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
-    WANTED_FROM,
+    STORAGE_PROVISIONER,
 )
 _NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 _LOST: Final = "Data on the volume is lost!"
@@ -93,7 +98,9 @@ class ClaimBinding:
 
 def _find(claim: Object, world: Snapshot) -> Plan:
     """Bind a claim to any volume, or say what it waits for."""
-    found = world.get(STORAGE_CLASSES, "", class_of(claim)) if class_of(claim) else None
+    found = (
+        world.get(STORAGE_CLASSES, "", storage_class_of(claim)) if storage_class_of(claim) else None
+    )
     annotations = claim["metadata"].get("annotations", {})
     is_delayed = found is not None and found.get("volumeBindingMode") == "WaitForFirstConsumer"
     volume = find_volume(claim, world.all(PERSISTENT_VOLUMES), is_delayed=is_delayed)
@@ -122,7 +129,7 @@ def _find(claim: Object, world: Snapshot) -> Plan:
 
 def _without_class(claim: Object) -> PlanNote:
     """Return what to say about a claim whose class does not exist."""
-    if name := class_of(claim):
+    if name := storage_class_of(claim):
         text = f'storageclass.storage.k8s.io "{name}" not found'
         return PlanNote("ProvisioningFailed", text, is_warning=True)
     text = "no persistent volumes available for this claim and no storage class is set"
@@ -230,7 +237,7 @@ class VolumePhases:
             return Plan()
         annotations = item["metadata"].get("annotations", {})
         is_own = item["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
-        if MADE_BY in annotations and is_own:
+        if PROVISIONED_BY in annotations and is_own:
             return _phase(item, "Released", world)
         return Plan([change_of(item, _unbound)])
 
@@ -249,7 +256,7 @@ def _released(volume: Object, reference: dict[str, Any], world: Snapshot) -> Pla
     notes: list[PlanNote] = []
     status = {"phase": "Released", "lastPhaseTransitionTime": world.timestamp}
     policy = volume["spec"]["persistentVolumeReclaimPolicy"]
-    is_provisioned = MADE_BY in volume["metadata"].get("annotations", {})
+    is_provisioned = PROVISIONED_BY in volume["metadata"].get("annotations", {})
     if policy != "Retain" and not is_provisioned and "csi" not in volume["spec"]:
         verb = "deletable" if policy == "Delete" else "recyclable"
         text = f'no {verb} volume plugin matched for volume "{name_of(volume)}"'

@@ -26,23 +26,23 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.local_volumes import (
     FINALIZER,
     NODE_LABEL,
-    State,
+    DirectoryState,
     is_deletion_requested,
     is_local,
-    metadata_on,
+    local_volume_metadata,
+    local_volume_source,
     node_of_volume,
-    source_on,
     state_of,
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.volumes import (
-    LOCAL,
-    OFFERS_LOCAL,
+    LOCAL_PROVISIONER,
     SELECTED_NODE,
-    is_left,
-    is_wanted,
-    name_for,
-    volume_for,
+    SUPPORTS_LOCAL_VOLUMES,
+    awaits_provisioner,
+    provisioned_volume,
+    provisioned_volume_name,
+    should_delete_volume,
 )
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ _CLASS: Final = {
         "name": "local",
         "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
     },
-    "provisioner": LOCAL,
+    "provisioner": LOCAL_PROVISIONER,
     "volumeBindingMode": "WaitForFirstConsumer",
 }
 
@@ -76,7 +76,7 @@ class LocalStorageClass(OwnChanges):
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the creation of the class."""
-        offers = OFFERS_LOCAL in item["metadata"].get("annotations", {})
+        offers = SUPPORTS_LOCAL_VOLUMES in item["metadata"].get("annotations", {})
         if not offers or any(True for _ in world.entries(STORAGE_CLASSES)):
             return Plan()
         return Plan([Create(STORAGE_CLASSES, _CLASS)])
@@ -90,11 +90,11 @@ class LocalVolumes(OwnChanges):
     def plan(self, item: Object, world: Snapshot) -> Plan:  # noqa: ARG002 - the same for all
         """Return the creation of a volume, once a node was chosen."""
         node = item["metadata"].get("annotations", {}).get(SELECTED_NODE)
-        if not node or not is_wanted(item, LOCAL):
+        if not node or not awaits_provisioner(item, LOCAL_PROVISIONER):
             return Plan()
-        name = name_for(item)
-        volume = volume_for(item, LOCAL, source_on(node, name))
-        metadata = metadata_on(node, name, State.PENDING)
+        name = provisioned_volume_name(item)
+        volume = provisioned_volume(item, LOCAL_PROVISIONER, local_volume_source(node, name))
+        metadata = local_volume_metadata(node, name, DirectoryState.PENDING)
         return Plan([Create(PERSISTENT_VOLUMES, {**volume, "metadata": metadata})])
 
 
@@ -116,7 +116,9 @@ class ReleasedLocalVolumes(OwnChanges):
         steps: list[Step] = [] if _managed(item) == item else [change_of(item, _managed)]
         if is_deletion_requested(item):
             return Plan(steps, _NODE_CHECK_S)
-        return Plan(steps, notes=[_NOT_REQUESTED] if is_left(item, LOCAL) else [])
+        return Plan(
+            steps, notes=[_NOT_REQUESTED] if should_delete_volume(item, LOCAL_PROVISIONER) else []
+        )
 
 
 def _is_finished(volume: Object, world: Snapshot) -> bool:
@@ -126,11 +128,15 @@ def _is_finished(volume: Object, world: Snapshot) -> bool:
         return False  # It is going already.
     if is_deletion_requested(volume):
         has_node = world.get(NODES, "", node_of_volume(volume)) is not None
-        return not has_node or state in (State.PENDING, State.DELETED, State.KEPT)
+        return not has_node or state in (
+            DirectoryState.PENDING,
+            DirectoryState.DELETED,
+            DirectoryState.KEPT,
+        )
     if "deletionTimestamp" in metadata:
         is_retained = volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete"
         return bool(is_retained and volume["status"].get("phase") != "Bound")
-    return is_left(volume, LOCAL) and state == State.PENDING
+    return should_delete_volume(volume, LOCAL_PROVISIONER) and state == DirectoryState.PENDING
 
 
 def _managed(volume: Object) -> Object:

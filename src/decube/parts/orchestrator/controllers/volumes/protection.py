@@ -21,7 +21,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.model.volumes import belongs_to
+from decube.parts.orchestrator.model.volumes import is_bound_to
 from decube.parts.orchestrator.registry.admission.storage import CLAIM_FINALIZER, VOLUME_FINALIZER
 from decube.store.types import Revision
 
@@ -126,7 +126,7 @@ def _record_deletion(claim: Object) -> list[Step]:
     """Return the step that records in a local volume that a user has deleted its claim."""
 
     def record(volume: Object) -> Object:
-        if not (is_local(volume) and belongs_to(volume, claim)):
+        if not (is_local(volume) and is_bound_to(volume, claim)):
             return volume
         annotations = {**volume["metadata"]["annotations"], DELETED_CLAIM: uid_of(claim)}
         return {**volume, "metadata": {**volume["metadata"], "annotations": annotations}}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES
-from decube.parts.orchestrator.model.volumes import OLD_CLASS
+from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.ingresses import OLD_INGRESS_CLASS
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ _MARKS: Final = {
 
 async def choose_storage_class(claim: Object, known: Listers | None) -> None:
     """Set the class of a claim."""
-    if OLD_CLASS not in claim["metadata"].get("annotations", {}):
+    if BETA_STORAGE_CLASS not in claim["metadata"].get("annotations", {}):
         await _choose(claim["spec"], "storageClassName", STORAGE_CLASSES, known)
 
 

@@ -12,7 +12,12 @@ from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
     PODS,
 )
-from decube.parts.orchestrator.model.resource_lists import Amounts, amounts_of_pod, read_amounts
+from decube.parts.orchestrator.model.resource_lists import (
+    ResourceList,
+    parse_resources,
+    pod_limits,
+    pod_requests,
+)
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
@@ -47,7 +52,7 @@ async def check_limits(pod: Object, known: Listers | None) -> None:
 async def check_claim_limits(claim: Object, known: Listers | None) -> None:
     """Check how much storage is requested. Raises `Refused`."""
     ranges = [] if known is None else await known.all(LIMIT_RANGES, claim["metadata"]["namespace"])
-    requests = read_amounts(claim["spec"].get("resources", {}).get("requests"))
+    requests = parse_resources(claim["spec"].get("resources", {}).get("requests"))
     for one in ranges:
         faults = [
             fault
@@ -109,25 +114,28 @@ def _faults(pod: Object, limit: Object) -> Iterator[str]:
     if limit["type"] == "Container":
         for container in (*(spec["containers"] or ()), *spec.get("initContainers", ())):
             resources = container.get("resources", {})
-            sides = (read_amounts(resources.get(side)) for side in ("requests", "limits"))
+            sides = (parse_resources(resources.get(side)) for side in ("requests", "limits"))
             yield from _range_faults(limit, *sides)
     elif limit["type"] == "Pod":
-        requests, limits = amounts_of_pod(spec, "requests"), amounts_of_pod(spec, "limits")
+        requests = pod_requests(spec, exclude_overhead=True)
+        limits = pod_limits(spec, exclude_overhead=True)
         yield from _range_faults(limit, requests, limits)
 
 
-def _range_faults(limit: Object, requests: Amounts, limits: Amounts | None) -> Iterator[str]:
+def _range_faults(
+    limit: Object, requests: ResourceList, limits: ResourceList | None
+) -> Iterator[str]:
     """Compare amounts with a limit. Without `limits`, only requests count."""
     kind = limit["type"]
-    for name, least in read_amounts(limit.get("min")).items():
+    for name, least in parse_resources(limit.get("min")).items():
         if fault := _below(least, requests.get(name), (limits or {}).get(name)):
             yield f"minimum {name} usage per {kind} is {least}{fault}"
-    for name, greatest in read_amounts(limit.get("max")).items():
+    for name, greatest in parse_resources(limit.get("max")).items():
         request = requests.get(name)
         most = request if limits is None else limits.get(name)
         if fault := _above(greatest, request, most, "request" if limits is None else "limit"):
             yield f"maximum {name} usage per {kind} is {greatest}{fault}"
-    for name, ratio in read_amounts(limit.get("maxLimitRequestRatio")).items():
+    for name, ratio in parse_resources(limit.get("maxLimitRequestRatio")).items():
         if fault := _beyond(ratio, requests.get(name), (limits or {}).get(name)):
             yield f"{name} max limit to request ratio per {kind} is {ratio}, but {fault}"
 

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     node_of_volume,
 )
-from decube.parts.orchestrator.model.pods import needs_of
+from decube.parts.orchestrator.model.pods import referenced_objects
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -118,7 +118,7 @@ def _fault_of_mirror(node: str, item: Object) -> str:
         if (owner.get("apiVersion"), owner.get("kind"), owner.get("name")) != ("v1", "Node", node):
             return f'node "{node}" can only create pods with an owner reference set to itself'
     # An agent may read what its pods refer to.
-    if needs := needs_of(item):
+    if needs := referenced_objects(item):
         return f'node "{node}" can not create pods that reference {min(needs)[0]}'
     return ""
 

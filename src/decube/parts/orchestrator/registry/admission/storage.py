@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.kinds import (
     STORAGE_CLASSES,
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.volumes import class_of
+from decube.parts.orchestrator.model.volumes import storage_class_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -55,7 +55,7 @@ async def check_growth(request: AdmissionRequest, known: Listers | None) -> None
     if old["status"].get("phase") != "Bound":
         text = "Only bound persistent volume claims can be expanded"
         raise forbidden(PERSISTENT_VOLUME_CLAIMS, request.name, text)
-    name = class_of(item)
+    name = storage_class_of(item)
     found = await known.get(STORAGE_CLASSES, "", name) if name else None
     if found is None or not found.get("allowVolumeExpansion"):
         text = (

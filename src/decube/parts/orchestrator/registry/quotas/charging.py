@@ -22,12 +22,13 @@ from decube.parts.orchestrator.model.kinds import (
     SERVICES,
 )
 from decube.parts.orchestrator.model.resource_lists import (
-    Amounts,
-    added,
-    amounts_of_pod,
-    exceeding,
-    read_amounts,
-    written,
+    ResourceList,
+    add_resources,
+    format_resources,
+    parse_resources,
+    pod_limits,
+    pod_requests,
+    subtract_resources,
 )
 from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
 from decube.parts.orchestrator.registry.quotas.usage import concerned, usage_of
@@ -95,7 +96,7 @@ class Charging:
     ) -> Besides:
         now = self._clock.now()
         usage = usage_of(kind, item, now)
-        more = usage if before is None else exceeding(usage, usage_of(kind, before, now))
+        more = usage if before is None else subtract_resources(usage, usage_of(kind, before, now))
         changed = []
         for quota in quotas:
             if not is_in_scope(quota, kind, item):
@@ -103,7 +104,9 @@ class Charging:
             was_counted = before is not None and is_in_scope(quota, kind, before)
             needed = more if was_counted else usage
             if needed and (used := _used(quota, kind, item, needed)):
-                changed.append({**quota, "status": {**quota["status"], "used": written(used)}})
+                changed.append(
+                    {**quota, "status": {**quota["status"], "used": format_resources(used)}}
+                )
         places = [(one, RESOURCE_QUOTAS.key(*_place(one))) for one in changed]
         return Besides(
             tuple(is_at(key, int(one["metadata"]["resourceVersion"])) for one, key in places),
@@ -118,9 +121,9 @@ def _can_cost(kind: ResourceKind, item: Object, before: Object) -> bool:
     return kind is PODS and _size(item["spec"]) != _size(before["spec"])
 
 
-def _size(spec: Object) -> tuple[Amounts, Amounts, bool]:
+def _size(spec: Object) -> tuple[ResourceList, ResourceList, bool]:
     """Return what quotas count of a pod that has not ended."""
-    requests, limits = amounts_of_pod(spec, "requests"), amounts_of_pod(spec, "limits")
+    requests, limits = pod_requests(spec), pod_limits(spec)
     return requests, limits, "activeDeadlineSeconds" in spec
 
 
@@ -128,10 +131,12 @@ def _place(item: Object) -> tuple[str, str]:
     return item["metadata"]["namespace"], item["metadata"]["name"]
 
 
-def _used(quota: Object, kind: ResourceKind, item: Object, usage: Amounts) -> Amounts | None:
+def _used(
+    quota: Object, kind: ResourceKind, item: Object, usage: ResourceList
+) -> ResourceList | None:
     """Return what is used with an object; None if it needs nothing more. Raises `Refused`."""
     status = quota.get("status", {})
-    hard, used = status.get("hard", {}), read_amounts(status.get("used"))
+    hard, used = status.get("hard", {}), parse_resources(status.get("used"))
     names = concerned(kind, hard, usage)
     about, title = item["metadata"]["name"], quota["metadata"]["name"]
     if kind is PODS and (fault := _missing(item["spec"], names)):
@@ -142,7 +147,7 @@ def _used(quota: Object, kind: ResourceKind, item: Object, usage: Amounts) -> Am
     requested = {name: usage[name] for name in names if name in usage and usage[name].nano}
     if not requested:
         return None
-    total, limited = added(used, requested), read_amounts(hard)
+    total, limited = add_resources(used, requested), parse_resources(hard)
     if exceeded := [name for name in requested if total[name].nano > limited[name].nano]:
         parts = ("requested", requested), ("used", used), ("limited", limited)
         shown = (

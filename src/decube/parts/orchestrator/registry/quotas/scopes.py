@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS
-from decube.parts.orchestrator.model.resource_lists import quality_of
+from decube.parts.orchestrator.model.resource_lists import qos_class
 from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def _matches(condition: Object, kind: ResourceKind, spec: Object) -> bool:
         return _selects(condition, spec.get("priorityClassName", ""))
     if scope == "CrossNamespacePodAffinity":
         return any(term.get("namespaces") or "namespaceSelector" in term for term in _terms(spec))
-    is_limited, is_best = "activeDeadlineSeconds" in spec, quality_of(spec) == _BEST_EFFORT
+    is_limited, is_best = "activeDeadlineSeconds" in spec, qos_class(spec) == _BEST_EFFORT
     return {
         "Terminating": is_limited,
         "NotTerminating": not is_limited,

@@ -17,10 +17,10 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
-    Amounts,
-    added,
-    amounts_of_pod,
-    read_amounts,
+    ResourceList,
+    parse_resources,
+    pod_limits,
+    pod_requests,
 )
 
 if TYPE_CHECKING:
@@ -41,13 +41,13 @@ _OF_PODS: Final = frozenset(
 _ENDED: Final = ("Failed", "Succeeded")
 
 
-def counts_of(kind: ResourceKind) -> Amounts:
+def counts_of(kind: ResourceKind) -> ResourceList:
     """Return what each object of a kind uses."""
     counts = {f"count/{kind.title}": ONE}
     return {**counts, kind.title: ONE} if kind.title in _OLD_NAMES else counts
 
 
-def usage_of(kind: ResourceKind, item: Object, now: datetime) -> Amounts:
+def usage_of(kind: ResourceKind, item: Object, now: datetime) -> ResourceList:
     """Return all that an object uses."""
     found = counts_of(kind)
     if kind is PODS:
@@ -55,7 +55,9 @@ def usage_of(kind: ResourceKind, item: Object, now: datetime) -> Amounts:
     if kind is SERVICES:
         return found | _usage_of_service(item["spec"])
     if kind is PERSISTENT_VOLUME_CLAIMS:
-        size = read_amounts(item["spec"].get("resources", {}).get("requests")).get("storage", _NONE)
+        size = parse_resources(item["spec"].get("resources", {}).get("requests")).get(
+            "storage", _NONE
+        )
         of_all = {"persistentvolumeclaims": ONE, "requests.storage": size}
         name = item["spec"].get("storageClassName")
         of_class = {
@@ -66,7 +68,7 @@ def usage_of(kind: ResourceKind, item: Object, now: datetime) -> Amounts:
     return found
 
 
-def concerned(kind: ResourceKind, hard: dict[str, str], usage: Amounts) -> list[str]:
+def concerned(kind: ResourceKind, hard: dict[str, str], usage: ResourceList) -> list[str]:
     """Return the names in a quota that an object of a kind can use."""
     if kind is not PODS:
         return sorted(hard.keys() & usage.keys())
@@ -79,7 +81,7 @@ def concerned(kind: ResourceKind, hard: dict[str, str], usage: Amounts) -> list[
     )
 
 
-def _usage_of_service(spec: Object) -> Amounts:
+def _usage_of_service(spec: Object) -> ResourceList:
     kind, ports = spec.get("type"), spec.get("ports", [])
     if spec.get("allocateLoadBalancerNodePorts") is False:
         ports = [port for port in ports if port.get("nodePort")]
@@ -90,7 +92,7 @@ def _usage_of_service(spec: Object) -> Amounts:
     }
 
 
-def _usage_of_pod(pod: Object, now: datetime) -> Amounts:
+def _usage_of_pod(pod: Object, now: datetime) -> ResourceList:
     metadata, spec = pod["metadata"], pod["spec"]
     if pod.get("status", {}).get("phase") in _ENDED:
         return {}
@@ -98,14 +100,12 @@ def _usage_of_pod(pod: Object, now: datetime) -> Amounts:
         grace = timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
         if now > datetime.fromisoformat(end) + grace:
             return {}
-    found: Amounts = {"pods": ONE}
-    overhead = read_amounts(spec.get("overhead"))
-    requests = added(amounts_of_pod(spec, "requests"), overhead)
-    for name, amount in requests.items():
+    found: ResourceList = {"pods": ONE}
+    for name, amount in pod_requests(spec).items():
         found[f"requests.{name}"] = amount
         if name in _COMPUTED or name.startswith("hugepages-"):
             found[name] = amount
-    for name, amount in amounts_of_pod(spec, "limits").items():
+    for name, amount in pod_limits(spec).items():
         if name in _COMPUTED:
-            found[f"limits.{name}"] = added({name: amount}, {name: overhead.get(name, _NONE)})[name]
+            found[f"limits.{name}"] = amount
     return found

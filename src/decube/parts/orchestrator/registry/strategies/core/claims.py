@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.volumes import OLD_CLASS
+from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described, keep
 from decube.parts.orchestrator.registry.strategies.core.requirements import round_amounts
@@ -112,7 +112,7 @@ class PersistentVolumeClaims(Described):
         if not old.get("volumeName"):
             now.pop("volumeName", None)
         if "storageClassName" not in old:
-            annotation = before["metadata"].get("annotations", {}).get(OLD_CLASS)
+            annotation = before["metadata"].get("annotations", {}).get(BETA_STORAGE_CLASS)
             if annotation in (None, now.get("storageClassName")):
                 now.pop("storageClassName", None)
         size, size_before = (

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.model.resource_lists import quality_of
+from decube.parts.orchestrator.model.resource_lists import qos_class
 from decube.parts.orchestrator.registry.strategies.base import keep
 from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
@@ -61,7 +61,7 @@ class Pods(CoreRules):
         _apply_label_keys(item)
         if item["spec"].get("schedulingGates"):
             item["status"]["conditions"] = [_gated(item["metadata"]["creationTimestamp"])]
-        item["status"]["qosClass"] = quality_of(item["spec"])
+        item["status"]["qosClass"] = qos_class(item["spec"])
 
     def prepare_update(self, item: Object, before: Object) -> None:
         """Keep the status, and the priority if a client does not know it."""

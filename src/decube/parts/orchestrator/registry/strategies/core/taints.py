@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY
+from decube.parts.orchestrator.model.taints import TAINT_NOT_READY
 from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.core.values import check_choice, check_form
 

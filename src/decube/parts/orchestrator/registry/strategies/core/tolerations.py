@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.nodes import TAINT_NOT_READY, TAINT_UNREACHABLE
+from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object

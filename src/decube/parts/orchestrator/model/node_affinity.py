@@ -1,0 +1,91 @@
+"""Matches nodes against `nodeSelector` and node affinity, like upstream's package `nodeaffinity`.
+
+The classes parse a selector once, so that it can be matched against many nodes.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.model.selector import Operator, Requirement, Selector
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from decube.parts.orchestrator.model.api import (
+        NodeSelector,
+        NodeSelectorRequirement,
+        NodeSelectorTerm,
+        PodSpec,
+    )
+
+_OPERATORS: Final = {
+    "In": Operator.IN,
+    "NotIn": Operator.NOT_IN,
+    "Exists": Operator.EXISTS,
+    "DoesNotExist": Operator.ABSENT,
+    "Gt": Operator.GREATER,
+    "Lt": Operator.LESS,
+}
+
+
+class NodeTermMatcher:
+    """A parsed `NodeSelectorTerm`. An empty term matches no node."""
+
+    def __init__(self, term: NodeSelectorTerm) -> None:
+        self._labels = _selector(term.get("matchExpressions") or ())
+        self._fields = _selector(term.get("matchFields") or ())
+        self._is_empty = self._labels.is_everything and self._fields.is_everything
+
+    def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
+        """Return whether a node satisfies all `matchExpressions` and `matchFields`."""
+        return (
+            not self._is_empty
+            and self._labels.matches(labels)
+            and self._fields.matches({"metadata.name": node_name})
+        )
+
+
+class NodeSelectorMatcher:
+    """A parsed `NodeSelector`."""
+
+    def __init__(self, selector: NodeSelector) -> None:
+        self._terms = [NodeTermMatcher(term) for term in selector.get("nodeSelectorTerms") or ()]
+
+    def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
+        """Return whether a node satisfies at least one of the `nodeSelectorTerms`."""
+        return any(term.matches(node_name, labels) for term in self._terms)
+
+
+class RequiredNodeAffinity:
+    """A pod's `nodeSelector` and required node affinity, like `GetRequiredNodeAffinity`."""
+
+    def __init__(self, spec: PodSpec) -> None:
+        affinity = spec.get("affinity", {}).get("nodeAffinity", {})
+        required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
+        self._labels = Selector.equal_to(spec.get("nodeSelector", {}))
+        self._required = None if required is None else NodeSelectorMatcher(required)
+
+    @property
+    def matches_all(self) -> bool:
+        """Whether the pod has neither a `nodeSelector` nor a required node affinity."""
+        return self._labels.is_everything and self._required is None
+
+    def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
+        """Return whether a node satisfies both the `nodeSelector` and the required affinity."""
+        return self._labels.matches(labels) and (
+            self._required is None or self._required.matches(node_name, labels)
+        )
+
+
+def _selector(requirements: Iterable[NodeSelectorRequirement]) -> Selector:
+    return Selector(
+        tuple(
+            Requirement(
+                requirement.get("key", ""),
+                _OPERATORS[requirement["operator"]],
+                tuple(requirement.get("values") or ()),
+            )
+            for requirement in requirements
+        )
+    )
