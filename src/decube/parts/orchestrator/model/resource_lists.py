@@ -16,6 +16,8 @@ ResourceList = dict[str, Quantity]
 """Parsed quantities by resource name."""
 CPU: Final = "cpu"
 MEMORY: Final = "memory"
+POD_COUNT: Final = "pods"
+"""The resource in `status.allocatable` of which every pod uses one."""
 _ZERO: Final = Quantity(0)
 
 
@@ -65,12 +67,34 @@ def _max_resources(left: ResourceList, right: ResourceList) -> ResourceList:
     return maxima
 
 
-def pod_requests(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList:
-    """Return the effective requests of a pod, like `resourcehelper.PodRequests`."""
-    requests = _aggregate(spec, _requests) | _requests(spec)
+def pod_requests(
+    spec: PodSpec, *, exclude_overhead: bool = False, non_missing: ResourceList | None = None
+) -> ResourceList:
+    """Return the effective requests of a pod, like `resourcehelper.PodRequests`.
+
+    `non_missing` supplies the requests of containers that state none. Requests that API defaulting
+    would have set count too, because pods stored by earlier releases lack them.
+    """
+    defaults = non_missing or {}
+    requests = _aggregate(spec, lambda container: defaults | _container_requests(container))
+    requests |= pod_level_requests(spec)
     if exclude_overhead:
         return requests
     return add_resources(requests, parse_resources(spec.get("overhead")))
+
+
+def pod_level_requests(spec: PodSpec) -> ResourceList:
+    """Return `spec.resources.requests` with the defaults of upstream's `defaultPodRequests`.
+
+    If a pod has pod-level limits, a missing CPU or memory request defaults to the containers'
+    total. Any other missing request defaults to its pod-level limit.
+    """
+    limits = _limits(spec)
+    if not limits:
+        return _requests(spec)
+    totals = _aggregate(spec, _container_requests)
+    of_containers = {name: totals[name] for name in (CPU, MEMORY) if name in totals}
+    return limits | of_containers | _requests(spec)
 
 
 def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList:
@@ -101,6 +125,10 @@ def _aggregate(spec: PodSpec, resources_of: Callable[[Container], ResourceList])
     for container in spec.get("containers") or ():
         running = add_resources(running, resources_of(container))
     return _max_resources(running, init_peak)
+
+
+def _container_requests(container: Container) -> ResourceList:
+    return _limits(container) | _requests(container)
 
 
 def _requests(owner: Container | PodSpec) -> ResourceList:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
+from decube.parts.orchestrator.model.resource_lists import POD_COUNT
 from decube.parts.orchestrator.scheduler.budgets import Budgets
 from decube.parts.orchestrator.scheduler.images import Images
 from decube.parts.orchestrator.scheduler.matching import Matching
 from decube.parts.orchestrator.scheduler.nodes import NodeTable
-from decube.parts.orchestrator.scheduler.requests import PODS
 from decube.parts.orchestrator.scheduler.room import Room
 from decube.parts.orchestrator.scheduler.tallies import Tallies
 from decube.parts.orchestrator.scheduler.volumes import Volumes
@@ -126,7 +126,7 @@ class Cluster:
     @staticmethod
     def needs(demand: Demand) -> Mapping[str, int]:
         """Return what a pod uses of each resource; itself is one of the pods."""
-        return {**demand.requests, PODS: 1}
+        return {**demand.requests, POD_COUNT: 1}
 
 
 class RowLog:

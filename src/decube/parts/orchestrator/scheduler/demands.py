@@ -17,7 +17,13 @@ import msgspec
 
 from decube.model.selector import Operator, Requirement, Selector
 from decube.parts.orchestrator.model.node_affinity import RequiredNodeAffinity
-from decube.parts.orchestrator.scheduler.requests import compared_requests_of, requests_of
+from decube.parts.orchestrator.model.resource_lists import (
+    CPU,
+    MEMORY,
+    parse_resources,
+    pod_requests,
+    resource_values,
+)
 from decube.parts.orchestrator.scheduler.stored import Spread
 
 if TYPE_CHECKING:
@@ -34,6 +40,7 @@ if TYPE_CHECKING:
 
 HOSTNAME: Final = "kubernetes.io/hostname"
 GROUP_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/name"
+_NON_ZERO_REQUESTS: Final = parse_resources({CPU: "100m", MEMORY: "200Mi"})
 _STRICT: Final = "DoNotSchedule"
 _OF_REPLICAS: Final = ("ReplicaSet", "ReplicationController")
 _USUAL_SPREADS: Final = (
@@ -188,14 +195,16 @@ def _demand(pod: Pod, spec: PodSpec, *, is_terminating: bool) -> Demand:
             has_terminating=False,
         )
         spreads = [Spreading(own, rule) for rule in _USUAL_SPREADS]
+    api_spec = msgspec.to_builtins(spec)
+    non_zero = pod_requests(api_spec, non_missing=_NON_ZERO_REQUESTS)
     return Demand(
         namespace=pod.metadata.namespace,
         labels=pod.metadata.labels,
         spec=spec,
-        node_affinity=RequiredNodeAffinity(msgspec.to_builtins(spec)),
+        node_affinity=RequiredNodeAffinity(api_spec),
         is_terminating=is_terminating,
-        requests=requests_of(spec),
-        compared=compared_requests_of(spec),
+        requests=resource_values(pod_requests(api_spec)),
+        compared=(non_zero[CPU].milli, non_zero[MEMORY].value),
         claims=_claims(pod),
         own_claims=_own_claims(pod),
         near=_required(near.required_during_scheduling_ignored_during_execution, pod),

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
+from decube.parts.orchestrator.model.resource_lists import POD_COUNT
 from decube.parts.orchestrator.model.taints import TAINT_UNSCHEDULABLE, find_toleration
 from decube.parts.orchestrator.scheduler import neighbours
 from decube.parts.orchestrator.scheduler.cluster import key_of
-from decube.parts.orchestrator.scheduler.requests import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -146,7 +146,7 @@ def _without_room(cluster: Cluster, demand: Demand) -> Iterator[Refusal]:
 
 def lack_of(resource: str) -> str:
     """Return the reason of a node without enough of a resource."""
-    return "Too many pods" if resource == PODS else f"Insufficient {resource}"
+    return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
 
 
 def _without_ports(cluster: Cluster, demand: Demand) -> Flags:

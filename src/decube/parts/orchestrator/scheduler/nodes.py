@@ -15,7 +15,13 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.requests import CPU, MEMORY, PODS, amounts_of
+from decube.parts.orchestrator.model.resource_lists import (
+    CPU,
+    MEMORY,
+    POD_COUNT,
+    parse_resources,
+    resource_values,
+)
 from decube.parts.orchestrator.scheduler.stored import Node
 
 if TYPE_CHECKING:
@@ -40,7 +46,7 @@ class NodeTable:
         self.nodes = [_ABSENT] * _ROWS
         self.names = [""] * _ROWS
         self._free = list(reversed(range(_ROWS)))
-        self.columns = {CPU: 0, MEMORY: 1, PODS: 2}
+        self.columns = {CPU: 0, MEMORY: 1, POD_COUNT: 2}
         self.exists: Flags = np.zeros(_ROWS, np.bool_)
         self.allocatable: Numbers = np.zeros((_ROWS, len(self.columns)), np.int64)
         self.used: Numbers = np.zeros_like(self.allocatable)
@@ -70,7 +76,7 @@ class NodeTable:
             return False
         self.nodes[row] = node
         self.exists[row] = True
-        amounts = amounts_of(node.status.allocatable)
+        amounts = resource_values(parse_resources(node.status.allocatable))
         columns = [self.column_of(name) for name in amounts]
         self.allocatable[row] = 0
         self.allocatable[row, columns] = list(amounts.values())
@@ -115,7 +121,7 @@ class NodeTable:
 
     def _make_room(self) -> None:
         """Free the rows of nodes that are gone, or double the number of rows."""
-        for row in np.flatnonzero(~self.exists & (self.used[:, self.columns[PODS]] == 0)):
+        for row in np.flatnonzero(~self.exists & (self.used[:, self.columns[POD_COUNT]] == 0)):
             del self.rows[self.names[row]]
             self.names[row] = ""
         if len(self.rows) < self.size // 2:

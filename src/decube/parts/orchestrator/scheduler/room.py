@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.requests import CPU, MEMORY
+from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.scheduler.cluster import Cluster

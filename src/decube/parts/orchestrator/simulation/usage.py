@@ -7,15 +7,21 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.scheduler.requests import CPU, MEMORY, PODS, amounts_of, requests_of
-from decube.parts.orchestrator.scheduler.stored import PodSpec
+from decube.parts.orchestrator.model.resource_lists import (
+    CPU,
+    MEMORY,
+    POD_COUNT,
+    parse_resources,
+    pod_requests,
+    resource_values,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.client.kubernetes.objects import Object
 
-RESOURCES: Final = (CPU, MEMORY, PODS)
+RESOURCES: Final = (CPU, MEMORY, POD_COUNT)
 _ENDED: Final = ("Succeeded", "Failed")
 
 
@@ -40,7 +46,10 @@ class Usage(msgspec.Struct, frozen=True):
 
 def usage_of(nodes: Iterable[Object], pods: Iterable[Object]) -> Usage:
     """Return the usage of a cluster."""
-    rooms = {node["metadata"]["name"]: amounts_of(node["status"]["allocatable"]) for node in nodes}
+    rooms = {
+        node["metadata"]["name"]: resource_values(parse_resources(node["status"]["allocatable"]))
+        for node in nodes
+    }
     used = {name: Counter[str]() for name in rooms}
     phases, waiting, number = Counter[str](), Counter[str](), 0
     for pod in pods:
@@ -50,8 +59,7 @@ def usage_of(nodes: Iterable[Object], pods: Iterable[Object]) -> Usage:
         if phase == "Pending":
             waiting[reason_of(pod) or "not started yet"] += 1
         if node in used and phase not in _ENDED:
-            spec = msgspec.convert(pod["spec"], PodSpec, strict=False)
-            used[node].update({**requests_of(spec), PODS: 1})
+            used[node].update({**resource_values(pod_requests(pod["spec"])), POD_COUNT: 1})
     return Usage(
         nodes=len(rooms),
         pods=number,
