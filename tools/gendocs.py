@@ -18,7 +18,7 @@ from role_tables import roles_page
 from decube.cli.commands import app
 from decube.cli.failures import INTERRUPTED, PIPE_CLOSED, RUN_MEANINGS
 from decube.config import describe
-from decube.kit.errors import ANSWERS
+from decube.kit.errors import ERROR_MAPPINGS
 from decube.kit.exit_codes import MEANINGS
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ step.
 def exit_codes() -> str:
     """Return the page of exit codes."""
     rows: dict[int, list[str]] = {}
-    for kind, answer in ANSWERS.items():
+    for kind, answer in ERROR_MAPPINGS.items():
         meaning = (kind.__doc__ or "").partition("\n")[0]
         rows.setdefault(answer.exit_code, []).append(f"`{kind.code}`: {meaning}")
     rows[2].append("The command line or the configuration is wrong.")

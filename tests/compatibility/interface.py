@@ -19,7 +19,7 @@ from tests.support.orchestrator import Orchestrator
 
 from decube.cli.commands import app
 from decube.config.keys import keys
-from decube.kit.errors import ANSWERS
+from decube.kit.errors import ERROR_MAPPINGS
 from decube.pb.decube import decube_pb2, jobs_pb2
 from decube.pb.octavius import octavius_pb2
 
@@ -105,7 +105,9 @@ def interface() -> Interface:
         return {
             "commands": commands(),
             "settings": {key.path: key.variable for key in keys().values()},
-            "errors": {kind.code: [a.exit_code, a.http_status] for kind, a in ANSWERS.items()},
+            "errors": {
+                kind.code: [a.exit_code, a.http_status] for kind, a in ERROR_MAPPINGS.items()
+            },
             "grpc": calls(),
             "rest": routes(json.loads(fetch(rest + "/openapi.json"))),
             "kubernetes": resources(server),

@@ -11,13 +11,7 @@ import sys
 from typing import Final
 
 from decube.client.hints import HINTS_BY_REASON
-from decube.kit.errors import (
-    Damaged,
-    DecubeError,
-    NotLeader,
-    Unavailable,
-    answer_of,
-)
+from decube.kit.errors import Damaged, DecubeError, NotLeader, Unavailable, mapping_of
 
 BAD_USAGE: Final = 2
 LEASE_LOST: Final = 124  # as `timeout` reports a command that it stopped
@@ -48,7 +42,7 @@ _HINTS: Final[dict[type[DecubeError], str]] = {
 def exit_code_of(error: DecubeError) -> int:
     """Return the exit code of an error."""
     own = getattr(error, "exit_code", None)
-    return own if isinstance(own, int) else answer_of(error).exit_code
+    return own if isinstance(own, int) else mapping_of(error).exit_code
 
 
 def report(message: str, hint: str | None = None) -> None:

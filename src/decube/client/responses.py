@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.client.hints import HINTS_BY_REASON
 from decube.kit.errors import (
-    ANSWERS,
+    ERROR_MAPPINGS,
     Compacted,
     DecubeError,
     Internal,
@@ -21,7 +21,7 @@ from decube.kit.errors import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_KINDS: Final = {kind.code: kind for kind in ANSWERS}
+_KINDS: Final = {kind.code: kind for kind in ERROR_MAPPINGS}
 
 
 def decoded(text: bytes, status: int) -> Any:  # noqa: ANN401 - what JSON holds

@@ -1,7 +1,7 @@
 """All errors of the product. Their kinds tell the caller what to do.
 
 A kind is a class. Facts about an error are in attributes, not only in the text. Only the last step
-of the transports and of the CLI translates a kind, by `ANSWERS`. Text is lower case,
+of the transports and of the CLI translates a kind, by `ERROR_MAPPINGS`. Text is lower case,
 names the operation and the object, and does not repeat its cause (`raise ... from cause`).
 """
 
@@ -167,7 +167,7 @@ class Internal(DecubeError):
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ErrorMapping:
     """The representation of a kind: HTTP status, name of the gRPC code, exit code of the CLI."""
 
     http_status: int
@@ -177,32 +177,32 @@ class Answer:
 
 # Exit codes 0 (success), 1 (internal error) and 2 (wrong usage) follow the shell's conventions; the
 # other kinds start at 3. Codes of `decube up` alone are in `exit_codes`.
-ANSWERS: Mapping[type[DecubeError], Answer] = {
-    Invalid: Answer(400, "INVALID_ARGUMENT", 2),
-    NotFound: Answer(404, "NOT_FOUND", 3),
-    AlreadyExists: Answer(409, "ALREADY_EXISTS", 4),
-    Conflict: Answer(409, "ABORTED", 5),
-    Compacted: Answer(410, "OUT_OF_RANGE", 6),
-    Unavailable: Answer(503, "UNAVAILABLE", 7),
-    NotLeader: Answer(503, "FAILED_PRECONDITION", 8),
-    Exhausted: Answer(429, "RESOURCE_EXHAUSTED", 9),
-    TooLarge: Answer(413, "RESOURCE_EXHAUSTED", 9),
-    Unauthenticated: Answer(401, "UNAUTHENTICATED", 10),
-    Denied: Answer(403, "PERMISSION_DENIED", 11),
-    Corrupt: Answer(500, "DATA_LOSS", 12),
-    Damaged: Answer(422, "DATA_LOSS", 12),
-    Closed: Answer(503, "UNAVAILABLE", 13),
-    Unimplemented: Answer(501, "UNIMPLEMENTED", 14),
-    Internal: Answer(500, "INTERNAL", 1),
+ERROR_MAPPINGS: Mapping[type[DecubeError], ErrorMapping] = {
+    Invalid: ErrorMapping(400, "INVALID_ARGUMENT", 2),
+    NotFound: ErrorMapping(404, "NOT_FOUND", 3),
+    AlreadyExists: ErrorMapping(409, "ALREADY_EXISTS", 4),
+    Conflict: ErrorMapping(409, "ABORTED", 5),
+    Compacted: ErrorMapping(410, "OUT_OF_RANGE", 6),
+    Unavailable: ErrorMapping(503, "UNAVAILABLE", 7),
+    NotLeader: ErrorMapping(503, "FAILED_PRECONDITION", 8),
+    Exhausted: ErrorMapping(429, "RESOURCE_EXHAUSTED", 9),
+    TooLarge: ErrorMapping(413, "RESOURCE_EXHAUSTED", 9),
+    Unauthenticated: ErrorMapping(401, "UNAUTHENTICATED", 10),
+    Denied: ErrorMapping(403, "PERMISSION_DENIED", 11),
+    Corrupt: ErrorMapping(500, "DATA_LOSS", 12),
+    Damaged: ErrorMapping(422, "DATA_LOSS", 12),
+    Closed: ErrorMapping(503, "UNAVAILABLE", 13),
+    Unimplemented: ErrorMapping(501, "UNIMPLEMENTED", 14),
+    Internal: ErrorMapping(500, "INTERNAL", 1),
 }
 
 
-def answer_of(error: DecubeError) -> Answer:
+def mapping_of(error: DecubeError) -> ErrorMapping:
     """Return the entry of the kind, or of its nearest base class."""
     for kind in type(error).__mro__:
-        if kind in ANSWERS:
-            return ANSWERS[kind]
-    return ANSWERS[Internal]
+        if kind in ERROR_MAPPINGS:
+            return ERROR_MAPPINGS[kind]
+    return ERROR_MAPPINGS[Internal]
 
 
 def require(condition: object, message: str) -> None:

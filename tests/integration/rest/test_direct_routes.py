@@ -16,11 +16,11 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Denied
 from decube.serving.part import Part
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
 from decube.serving.rest.direct import IS_DIRECT
-from decube.serving.rest.permissions import IS_PUBLIC
+from decube.serving.rest.permissions import PUBLIC_ROUTE
+from decube.serving.rest.responses import json_response
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams
 from decube.serving.rest.server import RestServer
 
@@ -47,7 +47,7 @@ async def greet(scope: Scope, body: RawBody) -> ASGIApp:
         raise Denied("no")
     if text == "defect":
         raise ValueError(text)
-    return json_answer(200, Greeting(f"{text} {name}"))
+    return json_response(200, Greeting(f"{text} {name}"))
 
 
 class Greetings(Part):
@@ -56,8 +56,8 @@ class Greetings(Part):
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes."""
         handlers = [
-            post("/direct/{name:str}/greet", status_code=200, opt=IS_PUBLIC | IS_DIRECT)(greet),
-            post("/framed/{name:str}/greet", status_code=200, opt=IS_PUBLIC)(greet),
+            post("/direct/{name:str}/greet", status_code=200, opt=PUBLIC_ROUTE | IS_DIRECT)(greet),
+            post("/framed/{name:str}/greet", status_code=200, opt=PUBLIC_ROUTE)(greet),
         ]
         return RestRoutes(handlers=handlers, description=Description(operations=(), types=()))
 

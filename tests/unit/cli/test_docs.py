@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from decube.kit.errors import ANSWERS
+from decube.kit.errors import ERROR_MAPPINGS
 from decube.kit.exit_codes import MEANINGS, ExitCode
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -19,6 +19,6 @@ def test_the_generated_pages_are_current() -> None:
 
 
 def test_every_reason_not_to_start_has_its_own_exit_code() -> None:
-    shared = {answer.exit_code for answer in ANSWERS.values()}
+    shared = {answer.exit_code for answer in ERROR_MAPPINGS.values()}
     assert set(MEANINGS) == set(ExitCode)
     assert not shared & {int(code) for code in ExitCode}

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 import decube
-from decube.kit.errors import ANSWERS, DecubeError, OfVersion, answer_of
+from decube.kit.errors import ERROR_MAPPINGS, DecubeError, OfVersion, mapping_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,24 +31,26 @@ def test_every_error_that_a_client_can_get_has_status_codes() -> None:
         if not module.name.startswith(ROOTS):
             importlib.import_module(module.name)
     reachable = [kind for kind in kinds(DecubeError) if not kind.__module__.startswith(ROOTS)]
-    assert set(reachable) >= set(ANSWERS)
+    assert set(reachable) >= set(ERROR_MAPPINGS)
     for kind in set(reachable) - {OfVersion}:
-        assert set(kind.__mro__) & set(ANSWERS), f"{kind} and its base classes have no status codes"
+        assert set(kind.__mro__) & set(ERROR_MAPPINGS), (
+            f"{kind} and its base classes have no status codes"
+        )
 
 
 def test_every_entry_has_a_valid_http_status_grpc_code_and_exit_code() -> None:
-    for kind, answer in ANSWERS.items():
+    for kind, answer in ERROR_MAPPINGS.items():
         assert HTTPStatus(answer.http_status) >= HTTPStatus.BAD_REQUEST, kind
         assert answer.grpc_code in grpc.StatusCode.__members__, kind
         assert 1 <= answer.exit_code < 126, kind
 
 
 def test_error_classes_have_different_codes() -> None:
-    codes = [kind.code for kind in ANSWERS]
+    codes = [kind.code for kind in ERROR_MAPPINGS]
     assert len(set(codes)) == len(codes)
 
 
 def test_a_subclass_has_the_status_codes_of_its_base_class() -> None:
-    for kind, answer in ANSWERS.items():
+    for kind, answer in ERROR_MAPPINGS.items():
         below = type("Below", (kind,), {"__init__": Exception.__init__})
-        assert answer_of(below("x")) == answer
+        assert mapping_of(below("x")) == answer

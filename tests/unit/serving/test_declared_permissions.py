@@ -11,15 +11,15 @@ from decube.access.guard import Open
 from decube.kit.errors import Internal
 from decube.serving.part import GrpcCall
 from decube.serving.rest.access import RestAccess
-from decube.serving.rest.answers import Answer
 from decube.serving.rest.app import create_app
 from decube.serving.rest.dependencies import RestOptions
 from decube.serving.rest.permissions import needs
+from decube.serving.rest.responses import Response
 from decube.serving.rest.routes import Description, RestRoutes
 
 
 async def answer() -> ASGIApp:
-    return Answer(204, b"", ())
+    return Response(204, b"", ())
 
 
 def test_a_route_without_a_permission_is_refused() -> None:

@@ -7,7 +7,7 @@ import pytest
 from litestar.exceptions import HTTPException, InternalServerException
 
 from decube.kit.errors import (
-    ANSWERS,
+    ERROR_MAPPINGS,
     Compacted,
     DecubeError,
     Exhausted,
@@ -35,10 +35,10 @@ def error_of(kind: type[DecubeError]) -> DecubeError:
     return kind("what")
 
 
-@pytest.mark.parametrize("kind", ANSWERS)
+@pytest.mark.parametrize("kind", ERROR_MAPPINGS)
 def test_every_error_has_its_status_and_code(kind: type[DecubeError]) -> None:
     status, error, headers = answer_to(error_of(kind))
-    assert status == ANSWERS[kind].http_status
+    assert status == ERROR_MAPPINGS[kind].http_status
     assert (error["code"], error["message"]) == (kind.code, "what")
     assert (b"retry-after" in headers) == (status in (429, 503))
 

@@ -14,7 +14,7 @@ import grpc
 import msgspec
 import structlog
 
-from decube.kit.errors import DecubeError, answer_of
+from decube.kit.errors import DecubeError, mapping_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -87,7 +87,7 @@ class Answering(grpc.aio.ServerInterceptor):
             try:
                 return await work(request, context)
             except DecubeError as error:
-                code = grpc.StatusCode[answer_of(error).grpc_code]
+                code = grpc.StatusCode[mapping_of(error).grpc_code]
                 await context.abort(code, error.message)
 
         return grpc.unary_unary_rpc_method_handler(

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.ids import RandomIds
 from decube.parts.web.files import frame, is_complete, start_modules, style, version
-from decube.serving.rest.answers import Answer, Header
+from decube.serving.rest.responses import Header, Response
 
 if TYPE_CHECKING:
     from decube.serving.node_info import NodeInfo
@@ -65,7 +65,7 @@ _IDS: Final = RandomIds()
 _OK: Final = 200
 
 
-def index_page(node: NodeInfo, reason: str) -> Answer:
+def index_page(node: NodeInfo, reason: str) -> Response:
     """Return the page; `reason` says why the server is unhealthy, "" if it is healthy."""
     width = max(len(command) for command, _ in COMMANDS)
     nonce = _IDS.token()
@@ -94,7 +94,7 @@ def index_page(node: NodeInfo, reason: str) -> Answer:
             for command, text in COMMANDS
         ),
     )
-    return Answer(_OK, page.encode(), (*_HEADERS, _policy(nonce)))
+    return Response(_OK, page.encode(), (*_HEADERS, _policy(nonce)))
 
 
 def _modules(place: str, nonce: str) -> str:

@@ -16,10 +16,10 @@ from decube.daemon.health import problem_of
 from decube.kit.clock import SystemClock
 from decube.model.timestamps import rfc3339
 from decube.serving.rest.accept import prefers_html
-from decube.serving.rest.answers import Answer, json_answer
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.permissions import IS_PUBLIC, needs
+from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.queries import read_query
+from decube.serving.rest.responses import Response, json_response
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -46,8 +46,8 @@ class NodeRoutes:
     def handlers(self) -> list[HTTPRouteHandler]:
         """Return what the application routes to."""
         return [
-            get("/", opt=IS_PUBLIC)(self.index),
-            get("/health", opt=IS_PUBLIC)(self.health),
+            get("/", opt=PUBLIC_ROUTE)(self.index),
+            get("/health", opt=PUBLIC_ROUTE)(self.health),
             get("/node/info", opt=needs("get", "nodeinfo"))(self.node_info),
             get("/metrics", opt=needs("get", "metrics"))(self.metrics),
         ]
@@ -59,7 +59,7 @@ class NodeRoutes:
             # Identity providers add their answer to the address, for the script of the page.
             return index_page(node, problem_of(self._node, ""))
         read_query(scope, ())
-        return json_answer(_OK, Index(version=node.version), (b"vary", b"Accept"))
+        return json_response(_OK, Index(version=node.version), (b"vary", b"Accept"))
 
     async def health(self, scope: Scope) -> ASGIApp:
         """Return the health: 503 if the store accepts no writes.
@@ -85,15 +85,15 @@ class NodeRoutes:
                 lag_seconds=node.lag_seconds,
                 has_copy=node.has_copy,
             )
-        return json_answer(_UNHEALTHY if stopped else _OK, health)
+        return json_response(_UNHEALTHY if stopped else _OK, health)
 
     async def node_info(self, scope: Scope) -> ASGIApp:
         """Return the server's name, role and addresses."""
         read_query(scope, ())
-        return json_answer(_OK, self._node.node_info())
+        return json_response(_OK, self._node.node_info())
 
     async def metrics(self, scope: Scope) -> ASGIApp:  # noqa: ARG002 - scrapers add parameters
         """Return the metrics in Prometheus' text format."""
-        return Answer(
+        return Response(
             _OK, generate_latest(self._metrics), ((b"content-type", CONTENT_TYPE_LATEST.encode()),)
         )

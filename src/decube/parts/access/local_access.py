@@ -10,11 +10,11 @@ from litestar.types import ASGIApp, Scope
 
 from decube.client.local_token import LOCAL_ACCESS, proof_of
 from decube.serving.part import Part
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.clients import is_owner
 from decube.serving.rest.operations import Operation, json_of
-from decube.serving.rest.permissions import IS_PUBLIC
+from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.queries import read_query
+from decube.serving.rest.responses import json_response
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class LocalAccessPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the route."""
-        handler = get(LOCAL_ACCESS, opt=IS_PUBLIC)(self.prove)
+        handler = get(LOCAL_ACCESS, opt=PUBLIC_ROUTE)(self.prove)
         return RestRoutes(handlers=[handler], description=_DESCRIPTION)
 
     async def prove(self, scope: Scope) -> ASGIApp:
@@ -77,6 +77,6 @@ class LocalAccessPart(Part):
         nonce = read_query(scope, ("nonce",)).get("nonce", "")
         host, port = scope["server"] or ("", None)
         if self._guard.is_on or is_owner(scope) or port is None:
-            return json_answer(_OK, LocalProof())
+            return json_response(_OK, LocalProof())
         proof = proof_of(self._token.text, nonce, (host, port))
-        return json_answer(_OK, LocalProof(str(self._token.file), proof))
+        return json_response(_OK, LocalProof(str(self._token.file), proof))

@@ -12,11 +12,11 @@ from decube.client.access import KUBERNETES
 from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
 from decube.serving.part import Part
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.clients import address_of, is_owner
 from decube.serving.rest.operations import Operation, json_of
-from decube.serving.rest.permissions import IS_PUBLIC
+from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.queries import read_query
+from decube.serving.rest.responses import json_response
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ class ConnectionDetailsPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the route."""
-        handler = get(KUBERNETES, opt=IS_PUBLIC)(self.get_details)
+        handler = get(KUBERNETES, opt=PUBLIC_ROUTE)(self.get_details)
         return RestRoutes(handlers=[handler], description=_DESCRIPTION)
 
     async def get_details(self, scope: Scope) -> ASGIApp:
@@ -78,4 +78,4 @@ class ConnectionDetailsPart(Part):
             certificate_authority=self._authority,
             kubeconfig=str(self._kubeconfig) if is_local else "",
         )
-        return json_answer(_OK, details)
+        return json_response(_OK, details)

@@ -14,7 +14,7 @@ from decube.access.guarded_mode import is_open
 from decube.access.permissions import PUBLIC, Attributes, namespace_wanted
 from decube.access.users import User
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Denied, Unauthenticated, answer_of
+from decube.kit.errors import DecubeError, Denied, Unauthenticated, mapping_of
 from decube.kit.ids import RandomIds
 from decube.serving.caller import Caller
 from decube.serving.grpc.messages import json_of
@@ -74,7 +74,7 @@ class GrpcAccess:
             admitted.is_allowed = True
             yield admitted
         except DecubeError as error:
-            admitted.status, admitted.reason = answer_of(error).http_status, error.message
+            admitted.status, admitted.reason = mapping_of(error).http_status, error.message
             # The call itself refuses what only its request shows.
             if isinstance(error, Denied | Unauthenticated):
                 admitted.is_allowed = False

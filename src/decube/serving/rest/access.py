@@ -15,12 +15,11 @@ from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Unauthenticated
 from decube.serving.open_streams import Permit
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.clients import address_of, certificate_of, facts_of, is_owner
 from decube.serving.rest.errors import REFUSAL_KEY, REQUEST_ID_KEY
 from decube.serving.rest.headers import HEADERS_KEY
 from decube.serving.rest.permissions import PERMISSION, attributes_of
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.web_session import check_session, session_of
 
 if TYPE_CHECKING:
@@ -38,7 +37,7 @@ _WANTED_KEY: Final = "decube.wanted"
 _OBJECT_KEY: Final = "decube.object"
 _BODY_KEY: Final = "decube.body"
 _NAME_LENGTH_MAX: Final = 256
-_NOT_DELETED: Final = json_answer(200, Deleted(deleted=False)).body
+_NOT_DELETED: Final = json_response(200, Deleted(deleted=False)).body
 _VERBS: Final[Mapping[str, Verb]] = {
     "GET": "get",
     "POST": "create",

@@ -15,9 +15,9 @@ import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.model.names import shown
-from decube.serving.rest.answers import Answer
 from decube.serving.rest.errors import Problem, error_body
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -129,15 +129,15 @@ class ConditionalRead:
         if not self._is_replaced:
             await self._send(message)
 
-    def _replacement(self, headers: list[tuple[bytes, bytes]]) -> Answer | None:
+    def _replacement(self, headers: list[tuple[bytes, bytes]]) -> Response | None:
         etag = next((value for name, value in headers if name == b"etag"), None)
         if etag is None:
             return None
         tag = etag.decode("latin-1").strip('"')
         if self._expected is not None and not self._expected.match(tag):
             text = f"the ETag is {etag.decode('latin-1')}, which If-Match does not name"
-            return Answer(_PRECONDITION_FAILED, error_body("precondition_failed", text))
+            return Response(_PRECONDITION_FAILED, error_body("precondition_failed", text))
         if self._known is not None and self._known.match(tag):
             kept = [header for header in headers if header[0] in _KEPT_WHEN_NOT_MODIFIED]
-            return Answer(_NOT_MODIFIED, b"", kept)
+            return Response(_NOT_MODIFIED, b"", kept)
         return None

@@ -11,13 +11,13 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.model.names import shown
-from decube.serving.rest.answers import Answer
 from decube.serving.rest.errors import Problem
+from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.serving.rest.answers import Headers
+    from decube.serving.rest.responses import Headers
 
 _METHODS: Final = ("GET", "HEAD", "POST", "PUT", "DELETE")
 _ALWAYS_ALLOWED: Final = frozenset({"accept", "accept-language", "content-language"})
@@ -49,7 +49,7 @@ class Cors:
             *self._vary,
         )
 
-    def preflight(self, headers: Mapping[bytes, bytes]) -> Answer | None:
+    def preflight(self, headers: Mapping[bytes, bytes]) -> Response | None:
         """Return the response to a preflight request, or None for another OPTIONS.
 
         Raises `Problem`.
@@ -68,7 +68,7 @@ class Cors:
                 "Access-Control-Request-Method",
             )
         names = self._allowed_headers(headers.get(b"access-control-request-headers", b""))
-        return Answer(
+        return Response(
             _NO_CONTENT,
             b"",
             (

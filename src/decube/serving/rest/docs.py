@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING
 from litestar import get
 from litestar.types import ASGIApp, Scope
 
-from decube.serving.rest.answers import Answer
 from decube.serving.rest.errors import Problem
 from decube.serving.rest.openapi import openapi_json
-from decube.serving.rest.permissions import IS_PUBLIC
+from decube.serving.rest.permissions import PUBLIC_ROUTE
+from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -86,23 +86,23 @@ class DocsRoutes:
     def handlers(self) -> list[HTTPRouteHandler]:
         """Return what the application routes to."""
         return [
-            get("/openapi.json", opt=IS_PUBLIC)(self.openapi),
-            get("/docs", opt=IS_PUBLIC)(self.page),
-            get("/docs/{file:str}", opt=IS_PUBLIC)(self.asset),
+            get("/openapi.json", opt=PUBLIC_ROUTE)(self.openapi),
+            get("/docs", opt=PUBLIC_ROUTE)(self.page),
+            get("/docs/{file:str}", opt=PUBLIC_ROUTE)(self.asset),
         ]
 
     async def openapi(self, scope: Scope) -> ASGIApp:  # noqa: ARG002
         """Return the OpenAPI document."""
         if self._openapi is None:
             self._openapi = self._document()
-        return Answer(_OK, self._openapi)
+        return Response(_OK, self._openapi)
 
     async def page(self, scope: Scope) -> ASGIApp:
         """Return the page. From `/docs/`, its links would lead to other places."""
         if scope["raw_path"].endswith(b"/"):
-            return Answer(_TEMPORARY_REDIRECT, b"", ((b"location", b"../docs"),))
+            return Response(_TEMPORARY_REDIRECT, b"", ((b"location", b"../docs"),))
         page = _PAGE if _asset("swagger-ui-bundle.js") else PAGE_WITHOUT_FILES
-        return Answer(_OK, page, ((b"content-type", _HTML), _POLICY))
+        return Response(_OK, page, ((b"content-type", _HTML), _POLICY))
 
     async def asset(self, scope: Scope) -> ASGIApp:
         """Return a file that the page uses. Browsers ask each time whether it changed."""
@@ -113,7 +113,7 @@ class DocsRoutes:
         media_type = ASSETS.get(name, ASSETS["swagger-ui-bundle.js"])
         etag = b'"%08x"' % zlib.crc32(body)
         cache = ((b"etag", etag), (b"cache-control", b"no-cache"))
-        return Answer(_OK, body, ((b"content-type", media_type), *cache, _POLICY))
+        return Response(_OK, body, ((b"content-type", media_type), *cache, _POLICY))
 
 
 @functools.cache

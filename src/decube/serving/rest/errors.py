@@ -9,9 +9,9 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
+import litestar
 import msgspec
 import structlog
-from litestar import Request, Response
 from litestar.exceptions import HTTPException
 
 from decube.kit.errors import (
@@ -21,9 +21,9 @@ from decube.kit.errors import (
     Internal,
     Unauthenticated,
     Unavailable,
-    answer_of,
+    mapping_of,
 )
-from decube.serving.rest.answers import JSON, Answer, Headers
+from decube.serving.rest.responses import JSON, Headers, Response
 from decube.store.limits import QUOTA
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def error_detail(error: DecubeError) -> ErrorDetail:
     return ErrorDetail(error.code, error.message, dict(error.details))
 
 
-def error_answer(error: Exception, body_bytes_max: int, request_id: str) -> Answer:
+def error_answer(error: Exception, body_bytes_max: int, request_id: str) -> Response:
     """Return the response for any exception."""
     match error:
         case DecubeError():
@@ -96,7 +96,7 @@ def error_answer(error: Exception, body_bytes_max: int, request_id: str) -> Answ
             return _defect_answer(error, request_id)
 
 
-def error_answer_of(scope: Scope, error: Exception, body_bytes_max: int) -> Answer:
+def error_answer_of(scope: Scope, error: Exception, body_bytes_max: int) -> Response:
     """Return the response for an exception of a handler, and keep a refusal for the audit log."""
     state = scope["state"]
     if isinstance(error, Denied | Unauthenticated):
@@ -107,9 +107,11 @@ def error_answer_of(scope: Scope, error: Exception, body_bytes_max: int) -> Answ
 def exception_handler(body_bytes_max: int) -> Any:  # noqa: ANN401 - Litestar's own type is Any-ish
     """Return Litestar's handler of exceptions from handlers and routing."""
 
-    def handle(request: Request[Any, Any, Any], error: Exception) -> Response[bytes]:
+    def handle(
+        request: litestar.Request[Any, Any, Any], error: Exception
+    ) -> litestar.Response[bytes]:
         answer = error_answer_of(request.scope, error, body_bytes_max)
-        return Response(
+        return litestar.Response(
             answer.body,
             status_code=answer.status,
             media_type="application/json",
@@ -121,8 +123,8 @@ def exception_handler(body_bytes_max: int) -> Any:  # noqa: ANN401 - Litestar's 
     return handle
 
 
-def _kind_answer(error: DecubeError, request_id: str) -> Answer:
-    status = answer_of(error).http_status
+def _kind_answer(error: DecubeError, request_id: str) -> Response:
+    status = mapping_of(error).http_status
     if status == _INTERNAL:
         # Only internal errors need a traceback.
         where = {"exc_info": error} if isinstance(error, Internal) else {"error": error.message}
@@ -138,7 +140,7 @@ def _kind_answer(error: DecubeError, request_id: str) -> Answer:
     return _answer(status, error.code, error.message, error.details, headers)
 
 
-def _defect_answer(error: Exception, request_id: str) -> Answer:
+def _defect_answer(error: Exception, request_id: str) -> Response:
     _log.error("request failed", request_id=request_id, exc_info=error)
     return _answer(
         _INTERNAL,
@@ -148,7 +150,7 @@ def _defect_answer(error: Exception, request_id: str) -> Answer:
     )
 
 
-def _framework_answer(error: HTTPException, body_bytes_max: int, request_id: str) -> Answer:
+def _framework_answer(error: HTTPException, body_bytes_max: int, request_id: str) -> Response:
     """Return the response for an error of the framework."""
     match error.status_code:
         case 404:
@@ -187,5 +189,5 @@ def _answer(
     message: str,
     details: Mapping[str, object] | None = None,
     headers: Headers = (JSON,),
-) -> Answer:
-    return Answer(status, error_body(code, message, details), headers)
+) -> Response:
+    return Response(status, error_body(code, message, details), headers)

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Final
 from decube.access.web_sessions import SESSION_START
 from decube.kit.errors import DecubeError
 from decube.serving.rest.access import RestAccess
-from decube.serving.rest.answers import STREAMED, Answer, Headers
 from decube.serving.rest.clients import with_facts
 from decube.serving.rest.conditions import IF_MATCH, IF_NONE_MATCH, ConditionalRead
 from decube.serving.rest.cors import Cors
@@ -25,6 +24,7 @@ from decube.serving.rest.errors import REQUEST_ID_KEY, Problem, error_answer
 from decube.serving.rest.headers import HEADERS_KEY, join_repeated
 from decube.serving.rest.hosts import HostCheck
 from decube.serving.rest.metrics import RestMetrics
+from decube.serving.rest.responses import STREAMED, Headers, Response
 from decube.serving.rest.stream_socket import StreamSocket
 from decube.serving.rest.web_session import set_session
 from decube.serving.rest.websocket import check_origin, is_websocket, with_headers_of_page
@@ -150,11 +150,11 @@ class Front:
         scope["raw_path"] = scope["raw_path"].removeprefix(prefix.encode())
         return app
 
-    def _options_answer(self, path: str, headers: Mapping[bytes, bytes]) -> Answer | None:
+    def _options_answer(self, path: str, headers: Mapping[bytes, bytes]) -> Response | None:
         """Return the response to a preflight or `OPTIONS *`, or None. Raises `Problem`."""
         answer = self._cors.preflight(headers)
         if answer is None and path == "*":
-            return Answer(_NO_CONTENT, b"", (_ALL_METHODS,))
+            return Response(_NO_CONTENT, b"", (_ALL_METHODS,))
         return answer
 
 

@@ -18,7 +18,7 @@ from decube.serving.rest.operations import (
     map_of,
     ref,
 )
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

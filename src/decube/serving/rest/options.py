@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from litestar import route
 from litestar.types import ASGIApp
 
-from decube.serving.rest.answers import Answer
+from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -36,7 +36,7 @@ def _options(path: str, methods: list[str]) -> HTTPRouteHandler:
     header = (b"allow", names.encode())
 
     async def options() -> ASGIApp:
-        return Answer(_NO_CONTENT, b"", (header,))
+        return Response(_NO_CONTENT, b"", (header,))
 
-    # The framework accepts no 204 from a handler that returns an application: `Answer` sets it.
+    # The framework accepts no 204 from a handler that returns an application: `Response` sets it.
     return route(path, http_method=["OPTIONS"], status_code=200)(options)

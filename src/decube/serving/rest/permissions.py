@@ -61,7 +61,7 @@ def needs(  # noqa: PLR0913 - it declares a whole permission
     return {PERMISSION: Needs(permission, name, namespace, can_watch)}
 
 
-IS_PUBLIC: Final = {PERMISSION: Needs(PUBLIC)}
+PUBLIC_ROUTE: Final = {PERMISSION: Needs(PUBLIC)}
 """The option for a route that everybody may use, also while access control is on."""
 
 

@@ -38,13 +38,13 @@ class RestStreams:
 
     Handlers that wait call `recheck` before they answer. It raises `Unauthenticated` or `Denied` if
     the user may not do this any more. The pieces of an endless response need no such call, but it
-    also waits for its `refusal_of`; see `serving.open_streams`.
+    also waits for its `revocation_of`; see `serving.open_streams`.
     """
 
     drain: Drain
     bookmark_interval_s: float
     recheck: Callable[[Scope], Awaitable[None]] = always_allowed
-    refusal_of: Callable[[Scope], Revocation] = never_refused
+    revocation_of: Callable[[Scope], Revocation] = never_refused
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

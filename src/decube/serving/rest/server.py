@@ -49,7 +49,7 @@ class RestServer:
             drain=self._drain,
             bookmark_interval_s=options.bookmark_interval_s,
             recheck=access.recheck,
-            refusal_of=lambda scope: open_streams.add(access.permit_of(scope)),
+            revocation_of=lambda scope: open_streams.add(access.permit_of(scope)),
         )
         routes = [found for part in self._dependencies.parts if (found := part.rest(streams))]
         handlers = [handler for part in routes for handler in part.handlers]

@@ -20,10 +20,10 @@ from urllib.parse import urlsplit
 
 from decube.kit.errors import DecubeError, Denied
 from decube.model.names import shown
-from decube.serving.rest.answers import STREAMED
 from decube.serving.rest.connection import break_off, received_bytes
 from decube.serving.rest.errors import Problem
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.responses import STREAMED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -28,11 +28,10 @@ from decube.parts.access.api.shapes import (
 from decube.parts.access.policies import KINDS
 from decube.parts.access.questions import acting_user
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -100,14 +99,14 @@ class PolicyRoutes:
         set_object(scope, f"{role} {subject.kind.lower()}/{subject.name}")
         namespace = scope["path_params"].get("namespace", "")
         await self._policies.grant(self._user_of(scope), role, subject, namespace)
-        return json_answer(_OK, Granted())
+        return json_response(_OK, Granted())
 
     async def revoke(self, scope: Scope) -> ASGIApp:
         """Take a role from a user or a group."""
         role, subject = _grant_in(read_query(scope, GRANT))
         set_object(scope, f"{role} {subject.kind.lower()}/{subject.name}")
         namespace = scope["path_params"].get("namespace", "")
-        return json_answer(_OK, Revoked(await self._policies.revoke(role, subject, namespace)))
+        return json_response(_OK, Revoked(await self._policies.revoke(role, subject, namespace)))
 
     def _user_of(self, scope: Scope) -> User:
         return acting_user(self._control, user_of(scope))
@@ -132,14 +131,14 @@ class _KindRoutes:
             self._kind.resource, namespace, parameters.get("continue", "")
         )
         items = [policy_of(self._kind, item) for item in page.items]
-        return json_answer(_OK, PolicyList(items, page.continue_token))
+        return json_response(_OK, PolicyList(items, page.continue_token))
 
     async def get_policy(self, scope: Scope) -> ASGIApp:
         """Read one."""
         namespace = self._namespace(read_query(scope, self._place()))
         name = scope["path_params"]["name"]
         item = await self._policies.get(self._kind.resource, namespace, name)
-        return json_answer(_OK, policy_of(self._kind, item))
+        return json_response(_OK, policy_of(self._kind, item))
 
     async def apply_policy(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Create or replace one."""
@@ -147,13 +146,15 @@ class _KindRoutes:
         policy = await _policies.read_large(scope, body)
         item = item_of(self._kind, policy, namespace, scope["path_params"]["name"])
         applied = await self._policies.apply(self._user_of(scope), self._kind.resource, item)
-        return json_answer(_CREATED if applied.is_new else _OK, policy_of(self._kind, applied.item))
+        return json_response(
+            _CREATED if applied.is_new else _OK, policy_of(self._kind, applied.item)
+        )
 
     async def delete_policy(self, scope: Scope) -> ASGIApp:
         """Delete one."""
         namespace = self._namespace(read_query(scope, self._place()))
         name = scope["path_params"]["name"]
-        return json_answer(
+        return json_response(
             _OK, Deleted(await self._policies.delete(self._kind.resource, namespace, name))
         )
 

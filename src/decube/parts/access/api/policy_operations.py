@@ -15,7 +15,7 @@ from decube.serving.rest.operations import (
     Schema,
     json_of,
 )
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted
 
 if TYPE_CHECKING:
     from decube.objects.kind import Kind

@@ -25,12 +25,11 @@ from decube.parts.access.api.shapes import (
 )
 from decube.parts.access.types import SignedTokenDraft, TokenDraft, view_of
 from decube.serving.rest.access import set_object, set_user, user_of
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.permissions import IS_PUBLIC, needs
+from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.queries import read_count, read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -77,7 +76,7 @@ class AccessRoutes:
         others = needs("create", "subjectaccessreviews", group=_REVIEWS)
         one_token = needs("delete", "tokens", name="id")
         return [
-            get(ROOT, opt=IS_PUBLIC)(self.get_access),
+            get(ROOT, opt=PUBLIC_ROUTE)(self.get_access),
             put(ROOT, opt=needs("update", "access"))(self.change_access),
             post(f"{ROOT}/init", opt=needs("create", "tokens"))(self.create_administrator),
             get(f"{ROOT}/user", opt=myself)(self.get_user),
@@ -96,20 +95,20 @@ class AccessRoutes:
     async def get_access(self, scope: Scope) -> ASGIApp:
         """Return the state."""
         read_query(scope, ())
-        return json_answer(_OK, await self._switch.status())
+        return json_response(_OK, await self._switch.status())
 
     async def change_access(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Turn access control on or off."""
         read_query(scope, ())
         is_on = _changes.read(scope, body).is_on
         if is_on == self._switch.is_on:
-            return json_answer(_OK, await self._switch.status())
+            return json_response(_OK, await self._switch.status())
         if is_on:
             authorization = headers_of(scope).get(b"authorization", b"").decode("latin-1")
             set_user(scope, await self._switch.turn_on(authorization))
         else:
             await self._switch.turn_off(user_of(scope))
-        return json_answer(_OK, await self._switch.status())
+        return json_response(_OK, await self._switch.status())
 
     async def create_administrator(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Create the first token, before access control is on."""
@@ -118,30 +117,30 @@ class AccessRoutes:
         new = await self._switch.create_administrator(user_of(scope), wanted.user)
         _name_token(scope, view_of(new.token))
         warning = await self._switch.warning()
-        return json_answer(_CREATED, AdministratorCreated(view_of(new.token), new.text, warning))
+        return json_response(_CREATED, AdministratorCreated(view_of(new.token), new.text, warning))
 
     async def get_user(self, scope: Scope) -> ASGIApp:
         """Return who sends the request. The owner is known also without access control."""
         read_query(scope, ())
-        return json_answer(_OK, self._questions.identity(user_of(scope)))
+        return json_response(_OK, self._questions.identity(user_of(scope)))
 
     async def can_i(self, scope: Scope) -> ASGIApp:
         """Return whether a user may do something."""
         parameters = read_query(scope, (*ACTION, *USER))
         user = self._questions.subject(user_of(scope), *_subject_in(parameters))
-        return json_answer(_OK, await self._questions.can(user, _action_in(parameters)))
+        return json_response(_OK, await self._questions.can(user, _action_in(parameters)))
 
     async def list_rules(self, scope: Scope) -> ASGIApp:
         """Return all that a user may do."""
         parameters = read_query(scope, ("namespace", *USER))
         user = self._questions.subject(user_of(scope), *_subject_in(parameters))
         rules = await self._questions.rules(user, parameters.get("namespace", ""))
-        return json_answer(_OK, RuleList(list(rules)))
+        return json_response(_OK, RuleList(list(rules)))
 
     async def who_can(self, scope: Scope) -> ASGIApp:
         """Return who may do something."""
         wanted = _action_in(read_query(scope, ACTION))
-        return json_answer(_OK, AllowedList(await self._questions.who_can(wanted)))
+        return json_response(_OK, AllowedList(await self._questions.who_can(wanted)))
 
     async def list_tokens(self, scope: Scope) -> ASGIApp:
         """Read a page of tokens."""
@@ -149,7 +148,7 @@ class AccessRoutes:
         limit = read_count(parameters, "limit")
         page = await self._tokens.list(limit, parameters.get("continue", ""))
         tokens = [view_of(token) for token in page.items]
-        return json_answer(
+        return json_response(
             _OK,
             TokenList(
                 tokens, len(tokens), page.continue_token, page.unreadable, page.unreadable_names
@@ -163,7 +162,7 @@ class AccessRoutes:
         new = await self._tokens.create(user_of(scope), draft)
         info = view_of(new.token)
         _name_token(scope, info)
-        return json_answer(_CREATED, TokenCreated(info, new.text))
+        return json_response(_CREATED, TokenCreated(info, new.text))
 
     async def create_signed_token(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Exchange the credential of the request for a signed token."""
@@ -171,19 +170,19 @@ class AccessRoutes:
         draft = SignedTokenDraft(**msgspec.structs.asdict(_signed_creations.read(scope, body)))
         created = await self._signed_tokens.create(user_of(scope), draft)
         _name_token(scope, created.info)
-        return json_answer(_CREATED, created)
+        return json_response(_CREATED, created)
 
     async def verify_signed_token(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Check a signed token for the service that received it."""
         read_query(scope, ())
         received = _received.read(scope, body)
         answer = await self._signed_tokens.verify(received.token, received.audience)
-        return json_answer(_OK, answer)
+        return json_response(_OK, answer)
 
     async def revoke_token(self, scope: Scope) -> ASGIApp:
         """Revoke a token."""
         read_query(scope, ())
-        return json_answer(_OK, Deleted(await self._tokens.revoke(scope["path_params"]["id"])))
+        return json_response(_OK, Deleted(await self._tokens.revoke(scope["path_params"]["id"])))
 
 
 def _name_token(scope: Scope, token: TokenView | SignedTokenView) -> None:

@@ -20,7 +20,7 @@ import httptools
 import msgspec
 import structlog
 
-from decube.kit.errors import DecubeError, Internal, Unavailable, answer_of
+from decube.kit.errors import DecubeError, Internal, Unavailable, mapping_of
 
 CONNECTIONS_MAX: Final = 100
 REQUEST_BYTES_MAX: Final = 64 << 10
@@ -64,7 +64,7 @@ def json_reply(value: object, status: int = HTTPStatus.OK) -> Reply:
 
 def error_reply(error: DecubeError) -> Reply:
     """Return an error as all APIs of DeCube do."""
-    reply = json_reply({"error": error_fields(error)}, answer_of(error).http_status)
+    reply = json_reply({"error": error_fields(error)}, mapping_of(error).http_status)
     if isinstance(error, Unavailable):
         return reply._replace(headers=(("Retry-After", str(math.ceil(error.retry_after_s))),))
     return reply

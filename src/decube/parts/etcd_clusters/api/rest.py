@@ -13,10 +13,10 @@ from decube.parts.etcd_clusters.types import (
     KnownClusterList,
     MachineStatus,
 )
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.operations import Operation, json_of
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_query
+from decube.serving.rest.responses import json_response
 from decube.serving.rest.routes import Description
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class ClusterRoutes:
     async def list(self, scope: Scope) -> ASGIApp:
         """Return the clusters with their members."""
         read_query(scope, ())
-        return json_answer(_OK, KnownClusterList(clusters=await self._clusters.look()))
+        return json_response(_OK, KnownClusterList(clusters=await self._clusters.look()))
 
 
 CLUSTER_ROUTES: Final = Description(

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from decube.kit.errors import Invalid, NotFound
-from decube.serving.rest.answers import Answer
+from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -20,14 +20,14 @@ OK, CREATED, NO_CONTENT, BAD_REQUEST, NOT_FOUND, CONFLICT = 200, 201, 204, 400, 
 _TEXT: Final = ((b"content-type", b"text/plain; charset=utf-8"),)
 
 
-def text(status: int, message: str = "") -> Answer:
+def text(status: int, message: str = "") -> Response:
     """Return a response with a text."""
-    return Answer(status, message.encode(), _TEXT)
+    return Response(status, message.encode(), _TEXT)
 
 
-def json(status: int, content: object) -> Answer:
+def json(status: int, content: object) -> Response:
     """Return a response with JSON."""
-    return Answer(status, msgspec.json.encode(content))
+    return Response(status, msgspec.json.encode(content))
 
 
 def decoded(kind: type[T], body: bytes, message: str) -> T:

@@ -31,7 +31,7 @@ from decube.parts.jobs.proctor.shapes import (
 )
 from decube.parts.jobs.runs.requests import RunRequest
 from decube.parts.jobs.types import JobSpec
-from decube.serving.rest.permissions import IS_PUBLIC, needs
+from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.websocket import NORMAL, WebSocket, is_websocket
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class ProctorRoutes:
     def handlers(self) -> list[HTTPRouteHandler]:
         """Return what the application routes to."""
         return [
-            get("/ping", opt=IS_PUBLIC)(self.ping),
+            get("/ping", opt=PUBLIC_ROUTE)(self.ping),
             post("/execution", opt=needs("create", "runs"))(self.execute),
             get("/execution/{id:str}/status", opt=needs("get", "runs", name="id"))(self.status),
             get("/execution/logs", opt=needs("get", "runs/log"))(self.logs),

@@ -10,7 +10,6 @@ from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.parts.jobs.definitions.api.operations import JOB_NAME
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.operations import (
     BODY_ERRORS,
@@ -21,8 +20,8 @@ from decube.serving.rest.operations import (
 )
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_query
+from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -108,7 +107,7 @@ class SecretRoutes:
             SecretInfo(declared.name, declared.description, declared.name in present)
             for declared in job.spec.env_vars.secrets
         ]
-        return json_answer(_OK, SecretList(secrets, len(secrets)))
+        return json_response(_OK, SecretList(secrets, len(secrets)))
 
     async def set_secret(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Set a value."""
@@ -118,14 +117,14 @@ class SecretRoutes:
         name = scope["path_params"]["secret"]
         await self._secrets.set(job, name, _values.read(scope, body).value)
         await self._unblock(job.metadata.name)
-        return json_answer(_OK, SecretStored(name))
+        return json_response(_OK, SecretStored(name))
 
     async def remove_secret(self, scope: Scope) -> ASGIApp:
         """Remove a value."""
         self._access.user_of(scope)
         read_query(scope, ())
         places = scope["path_params"]
-        return json_answer(
+        return json_response(
             _OK, Deleted(await self._secrets.remove(places["name"], places["secret"]))
         )
 
@@ -133,7 +132,7 @@ class SecretRoutes:
         """Encrypt everything with the first key."""
         self._access.user_of(scope)
         read_query(scope, ())
-        return json_answer(_OK, EncryptedAgain(await self._rotation.run()))
+        return json_response(_OK, EncryptedAgain(await self._rotation.run()))
 
 
 def _of_job(verb: Verb) -> dict[str, Needs]:

@@ -9,8 +9,8 @@ from decube.parts.keys.api.rest import KEY, KEYS
 from decube.parts.keys.service import LIMIT_DEFAULT, LIMIT_MAX
 from decube.parts.keys.types import KeyInfo, KeyView
 from decube.serving.rest.operations import BODY_ERRORS, STORE_ERRORS, Operation, Schema, json_of
+from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 _TYPES: Final = (shapes.KeyList, shapes.KeyFound, shapes.KeyWrite, KeyInfo, KeyView)
 _PARAMETERS: Final[dict[str, Schema]] = {

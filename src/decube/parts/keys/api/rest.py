@@ -17,11 +17,10 @@ from decube.kit.go_base64 import decode_base64
 from decube.parts.keys.api.shapes import KeyFound, KeyList, KeyWrite
 from decube.parts.keys.types import info_of, view_of
 from decube.serving.rest.access import user_of
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_count, read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -62,7 +61,7 @@ class KeyRoutes:
             sees_all=self._sees_all(scope),
         )
         keys = [info_of(kv) for kv in page.keys]
-        return json_answer(_OK, KeyList(keys=keys, revision=page.revision, after=page.last))
+        return json_response(_OK, KeyList(keys=keys, revision=page.revision, after=page.last))
 
     async def get_key(self, scope: Scope) -> ASGIApp:
         """Read a key."""
@@ -72,18 +71,18 @@ class KeyRoutes:
             read_count(parameters, "revision", digits_max=18),
             sees_all=self._sees_all(scope),
         )
-        return json_answer(_OK, KeyFound(view_of(found)))
+        return json_response(_OK, KeyFound(view_of(found)))
 
     async def put_key(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Write a key."""
         key = read_query(scope, ("key",)).get("key", "")
         written = await self._keys.put(key, _value_in(_writes.read(scope, body)))
-        return json_answer(_OK, KeyFound(view_of(written)))
+        return json_response(_OK, KeyFound(view_of(written)))
 
     async def delete_key(self, scope: Scope) -> ASGIApp:
         """Delete a key."""
         key = read_query(scope, ("key",)).get("key", "")
-        return json_answer(_OK, Deleted(await self._keys.delete(key)))
+        return json_response(_OK, Deleted(await self._keys.delete(key)))
 
     def _sees_all(self, scope: Scope) -> bool:
         """Return whether the user may see the keys of the server's own objects."""

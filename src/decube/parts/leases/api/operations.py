@@ -19,8 +19,8 @@ from decube.serving.rest.operations import (
     Schema,
     json_of,
 )
+from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 _TYPES = (
     shapes.LeaseCreation,

@@ -20,11 +20,10 @@ from decube.parts.leases.api.shapes import (
 )
 from decube.parts.leases.service import LeaseDraft
 from decube.serving.rest.access import set_object
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_count, read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -70,7 +69,7 @@ class LeaseRoutes:
             limit=read_count(parameters, "limit"),
             continue_token=parameters.get("continue", ""),
         )
-        return json_answer(
+        return json_response(
             _OK,
             LeaseList(
                 page.leases,
@@ -94,22 +93,22 @@ class LeaseRoutes:
         )
         lease, resumed = await self._leases.create(draft)
         set_object(scope, lease.id)
-        return json_answer(_OK if resumed else _CREATED, LeaseGranted(lease))
+        return json_response(_OK if resumed else _CREATED, LeaseGranted(lease))
 
     async def get_lease(self, scope: Scope) -> ASGIApp:
         """Read a lease."""
         read_query(scope, ())
-        return json_answer(_OK, LeaseFound(await self._leases.get(scope["path_params"]["id"])))
+        return json_response(_OK, LeaseFound(await self._leases.get(scope["path_params"]["id"])))
 
     async def renew_lease(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Renew a lease; without a body for the same TTL."""
         read_query(scope, ())
         renewal = _renewals.read(scope, body) if body else LeaseRenewal()
         lease = await self._leases.renew(scope["path_params"]["id"], renewal.ttl_seconds)
-        return json_answer(_OK, LeaseGranted(lease))
+        return json_response(_OK, LeaseGranted(lease))
 
     async def delete_lease(self, scope: Scope) -> ASGIApp:
         """End a lease."""
         read_query(scope, ())
         deleted = await self._leases.delete(scope["path_params"]["id"])
-        return json_answer(_OK, Deleted(deleted))
+        return json_response(_OK, Deleted(deleted))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import structlog
 
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Denied, Exhausted, Invalid, Unauthenticated, answer_of
+from decube.kit.errors import DecubeError, Denied, Exhausted, Invalid, Unauthenticated, mapping_of
 from decube.parts.orchestrator.apiserver.answers import (
     Answer,
     Pieces,
@@ -176,7 +176,7 @@ def _translated(error: DecubeError) -> StatusError:
         return StatusError("InternalError", f"{error.message}: {_FULL_STORE_HINT}")
     if isinstance(error, Exhausted):
         return StatusError("TooManyRequests", error.message, retryAfterSeconds=1)
-    code = answer_of(error).http_status
+    code = mapping_of(error).http_status
     return StatusError(
         "InternalError" if code == _INTERNAL else "ServiceUnavailable", error.message
     )

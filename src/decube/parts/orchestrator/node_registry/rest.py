@@ -25,8 +25,8 @@ from decube.parts.orchestrator.node_registry.nodes import (
 from decube.parts.orchestrator.registry.node_leases import NAMESPACE as NODE_LEASES
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.answers import Answer
-from decube.serving.rest.permissions import IS_PUBLIC, needs
+from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
+from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -55,7 +55,7 @@ class RegistryRoutes:
         """Return what the application routes to."""
         may_report = needs("update", "nodes/status", group="")
         return [
-            get("/healthz", opt=IS_PUBLIC)(self.health),
+            get("/healthz", opt=PUBLIC_ROUTE)(self.health),
             get("/api/v1/nodes", opt=needs("list", "nodes", group=""))(self.list_nodes),
             post("/api/v1/nodes/heartbeat", opt=may_report)(self.heartbeat),
         ]
@@ -127,5 +127,5 @@ class RegistryRoutes:
         return node_status(node, registered, state_of(heard, self._started, now, timeout_s))
 
 
-def _json(status: int, content: object) -> Answer:
-    return Answer(status, msgspec.json.encode(content))
+def _json(status: int, content: object) -> Response:
+    return Response(status, msgspec.json.encode(content))

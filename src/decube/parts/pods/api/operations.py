@@ -16,8 +16,8 @@ from decube.serving.rest.operations import (
     map_of,
     ref,
 )
+from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 _TYPES = (
     shapes.PodCreation,

@@ -24,13 +24,12 @@ from decube.parts.pods.api.watch_stream import WatchStream
 from decube.parts.pods.service import PodChange, PodDraft
 from decube.parts.pods.types import PodView, view_of
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.answers import Header, json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.conditional_writes import read_condition
 from decube.serving.rest.conditions import CHECKS_CONDITIONS
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_boolean, read_count, read_is_local, read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, Header, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -90,7 +89,7 @@ class PodRoutes:
         namespace = parameters.get("namespace", NAMESPACE_DEFAULT)
         local = read_is_local(parameters)
         view = view_of(await self._pods.get(namespace, scope["path_params"]["name"], local=local))
-        return json_answer(_OK, PodFound(view), _etag(view))
+        return json_response(_OK, PodFound(view), _etag(view))
 
     async def list_pods(self, scope: Scope) -> ASGIApp:
         """Read a page of pods, or watch them."""
@@ -110,7 +109,7 @@ class PodRoutes:
             local=read_is_local(parameters),
         )
         pods = [view_of(pod) for pod in page.items]
-        return json_answer(
+        return json_response(
             _OK,
             PodList(
                 pods,
@@ -143,7 +142,7 @@ class PodRoutes:
             annotations=creation.annotations,
         )
         view = view_of(await self._pods.create(draft))
-        return json_answer(_CREATED, PodStored(view), _etag(view))
+        return json_response(_CREATED, PodStored(view), _etag(view))
 
     async def update_pod(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Change fields of a pod."""
@@ -174,7 +173,7 @@ class PodRoutes:
 
         read = partial(self._pods.get, namespace, name)
         view = view_of(await condition.write("pod", read, write))
-        return json_answer(_OK, PodStored(view), _etag(view))
+        return json_response(_OK, PodStored(view), _etag(view))
 
     async def delete_pod(self, scope: Scope) -> ASGIApp:
         """Delete a pod."""
@@ -188,7 +187,7 @@ class PodRoutes:
             )
 
         read = partial(self._pods.get, namespace, name)
-        return json_answer(_OK, Deleted(await condition.write("pod", read, write)))
+        return json_response(_OK, Deleted(await condition.write("pod", read, write)))
 
     def _watch(self, parameters: Mapping[str, str]) -> ASGIApp:
         for name in ("limit", "continue"):

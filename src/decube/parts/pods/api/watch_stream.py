@@ -20,8 +20,8 @@ import structlog
 from decube.kit.errors import DecubeError, Internal
 from decube.parts.pods.api.shapes import BookmarkLine, PodChangeLine
 from decube.parts.pods.types import Pod, view_of
-from decube.serving.rest.answers import NDJSON, STREAMED
 from decube.serving.rest.errors import ErrorDetail, error_detail
+from decube.serving.rest.responses import NDJSON, STREAMED
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -72,7 +72,7 @@ class WatchStream:
             ends: set[asyncio.Future[Any]] = {
                 asyncio.create_task(_wait_until_gone(receive), name="watch-client-gone"),
                 asyncio.create_task(drain.wait_until_begun(), name="watch-drain"),
-                self._streams.refusal_of(scope),
+                self._streams.revocation_of(scope),
             }
             try:
                 await self._stream(changes, ends, send)

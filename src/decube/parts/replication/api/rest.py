@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from litestar import get, post
 from litestar.types import ASGIApp, Scope
 
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_boolean, read_query
+from decube.serving.rest.responses import json_response
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -41,14 +41,14 @@ class ReplicationRoutes:
     async def state(self, scope: Scope) -> ASGIApp:
         """Return the state of this server and its peers."""
         read_query(scope, ())
-        return json_answer(_OK, await self._replication.state())
+        return json_response(_OK, await self._replication.state())
 
     async def promote(self, scope: Scope) -> ASGIApp:
         """Make this standby the primary."""
         force = read_boolean(read_query(scope, ("force",)), "force")
-        return json_answer(_OK, await self._replication.promote(force=force))
+        return json_response(_OK, await self._replication.promote(force=force))
 
     async def demote(self, scope: Scope) -> ASGIApp:
         """Make this primary a standby."""
         read_query(scope, ())
-        return json_answer(_OK, await self._replication.demote())
+        return json_response(_OK, await self._replication.demote())

@@ -11,8 +11,8 @@ from decube.parts.snapshots.types import (
     SnapshotView,
 )
 from decube.serving.rest.operations import BODY_ERRORS, PRINTABLE, Operation, Schema, json_of
+from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 _TYPES = (
     shapes.SnapshotCreation,

@@ -21,14 +21,13 @@ from decube.parts.snapshots.api.shapes import (
 )
 from decube.parts.snapshots.service import SnapshotDraft
 from decube.serving.rest.access import set_object
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.connection import break_off
 from decube.serving.rest.errors import Problem
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_boolean, read_count, read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -90,7 +89,7 @@ class SnapshotRoutes:
         snapshots = SnapshotList(
             page.snapshots, len(page.snapshots), page.continue_token, page.unreadable
         )
-        return json_answer(_OK, snapshots)
+        return json_response(_OK, snapshots)
 
     async def create_snapshot(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Create a snapshot, and wait for it unless `wait=false`."""
@@ -100,30 +99,30 @@ class SnapshotRoutes:
         if "wait" in parameters and not read_boolean(parameters, "wait"):
             snapshot, _ = self._snapshots.begin(draft)
             set_object(scope, snapshot.id)
-            return json_answer(_ACCEPTED, SnapshotCreated(snapshot))
+            return json_response(_ACCEPTED, SnapshotCreated(snapshot))
         snapshot = await self._snapshots.create(draft)
         set_object(scope, snapshot.id)
-        return json_answer(_CREATED, SnapshotCreated(snapshot))
+        return json_response(_CREATED, SnapshotCreated(snapshot))
 
     async def get_snapshot(self, scope: Scope) -> ASGIApp:
         """Read a snapshot."""
         read_query(scope, ())
-        return json_answer(_OK, SnapshotFound(await self._snapshots.get(_id(scope))))
+        return json_response(_OK, SnapshotFound(await self._snapshots.get(_id(scope))))
 
     async def delete_snapshot(self, scope: Scope) -> ASGIApp:
         """Delete a snapshot."""
         read_query(scope, ())
-        return json_answer(_OK, Deleted(await self._snapshots.delete(_id(scope))))
+        return json_response(_OK, Deleted(await self._snapshots.delete(_id(scope))))
 
     async def get_status(self, scope: Scope) -> ASGIApp:
         """Read the progress of a snapshot's activity."""
         read_query(scope, ())
-        return json_answer(_OK, await self._snapshots.progress(_id(scope)))
+        return json_response(_OK, await self._snapshots.progress(_id(scope)))
 
     async def verify_snapshot(self, scope: Scope) -> ASGIApp:
         """Read a whole snapshot and check every hash."""
         read_query(scope, ())
-        return json_answer(_OK, await self._snapshots.verify(_id(scope)))
+        return json_response(_OK, await self._snapshots.verify(_id(scope)))
 
     async def restore_snapshot(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Restore a snapshot in place, with all checks if there is no body."""
@@ -133,12 +132,12 @@ class SnapshotRoutes:
             planned = await self._snapshots.preview(
                 _id(scope), skip_hash_check=restore.skip_hash_check
             )
-            return json_answer(_OK, SnapshotRestored("", consequences=tuple(planned)))
+            return json_response(_OK, SnapshotRestored("", consequences=tuple(planned)))
         found: list[Consequence] = []
         revision = await self._snapshots.restore(
             _id(scope), skip_hash_check=restore.skip_hash_check, report=found.extend
         )
-        return json_answer(_OK, SnapshotRestored(str(revision), consequences=tuple(found)))
+        return json_response(_OK, SnapshotRestored(str(revision), consequences=tuple(found)))
 
     async def get_archive(self, scope: Scope) -> ASGIApp:
         """Stream a snapshot as a tar archive."""
@@ -205,7 +204,7 @@ class _ArchiveReader:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         snapshot_id = _id(scope)
         snapshot = await self._snapshots.upload(snapshot_id, _body(receive))
-        await json_answer(_CREATED, SnapshotCreated(snapshot))(scope, receive, send)
+        await json_response(_CREATED, SnapshotCreated(snapshot))(scope, receive, send)
 
 
 async def _wait_until_gone(receive: Receive) -> None:

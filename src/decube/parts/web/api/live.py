@@ -15,10 +15,10 @@ from litestar import get
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import DecubeError
-from decube.serving.rest.answers import NDJSON, STREAMED
 from decube.serving.rest.interruption import until_over
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_query
+from decube.serving.rest.responses import NDJSON, STREAMED
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -51,7 +51,7 @@ class LiveRoutes:
 
     async def _stream(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002
         await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
-        revocation = self._streams.refusal_of(scope)
+        revocation = self._streams.revocation_of(scope)
         try:
             with until_over(scope, self._streams.drain, revocation):
                 async with aclosing(self._live.lines()) as lines:

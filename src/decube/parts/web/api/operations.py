@@ -18,8 +18,8 @@ from decube.parts.web.types import (
 )
 from decube.serving.node_info import NodeInfo
 from decube.serving.rest.operations import BODY_ERRORS, Operation, json_of, ref
+from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 _PAGE: Final = "http://localhost:8080/"
 _TYPES: Final = (

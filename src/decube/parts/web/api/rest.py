@@ -14,14 +14,13 @@ from decube.kit.errors import Conflict, Denied
 from decube.parts.web.api.shapes import WebCode, WebSessionCreated, WebSignIn
 from decube.parts.web.files import compressed, page_file
 from decube.serving.rest.access import user_of
-from decube.serving.rest.answers import Answer, json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.clients import facts_of
 from decube.serving.rest.errors import Problem
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.permissions import IS_PUBLIC, needs
+from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.queries import read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, Response, json_response
 from decube.serving.rest.web_session import session_of
 
 if TYPE_CHECKING:
@@ -49,10 +48,10 @@ class WebRoutes:
         """Return what the application routes to."""
         myself = needs("create", "selfsubjectreviews", group="authentication.k8s.io")
         return [
-            get(f"{FILES}/{{file:path}}", opt=IS_PUBLIC)(self.file),
+            get(f"{FILES}/{{file:path}}", opt=PUBLIC_ROUTE)(self.file),
             post(CODES, opt=myself)(self.create_code),
-            post(SESSIONS, opt=IS_PUBLIC)(self.sign_in),
-            delete(SESSIONS, status_code=_OK, opt=IS_PUBLIC)(self.sign_out),
+            post(SESSIONS, opt=PUBLIC_ROUTE)(self.sign_in),
+            delete(SESSIONS, status_code=_OK, opt=PUBLIC_ROUTE)(self.sign_out),
         ]
 
     async def file(self, scope: Scope) -> ASGIApp:
@@ -69,8 +68,8 @@ class WebRoutes:
             (b"x-content-type-options", b"nosniff"),
         ]
         if b"gzip" in headers_of(scope).get(b"accept-encoding", b""):
-            return Answer(_OK, compressed(found), (*fields, (b"content-encoding", b"gzip")))
-        return Answer(_OK, found.content, fields)
+            return Response(_OK, compressed(found), (*fields, (b"content-encoding", b"gzip")))
+        return Response(_OK, found.content, fields)
 
     async def create_code(self, scope: Scope) -> ASGIApp:
         """Return a code for a page that is to act as the user of this request."""
@@ -87,13 +86,13 @@ class WebRoutes:
                 "the server, as its user",
             )
         code = self._sessions.new_code(Credential(authorization, facts))
-        return json_answer(_CREATED, WebCode(code=code, expires_in_seconds=CODE_S_MAX))
+        return json_response(_CREATED, WebCode(code=code, expires_in_seconds=CODE_S_MAX))
 
     async def sign_in(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Exchange a code for the token of a session."""
         read_query(scope, ())
         opened = self._sessions.open(_sign_ins.read(scope, body).code)
-        return json_answer(
+        return json_response(
             _CREATED,
             WebSessionCreated(token=opened.token, expires_in_seconds=opened.expires_in_s),
         )
@@ -104,4 +103,4 @@ class WebRoutes:
         token = session_of(scope)
         if token is not None:
             self._sessions.close(token)
-        return json_answer(_OK, Deleted(token is not None))
+        return json_response(_OK, Deleted(token is not None))

@@ -14,12 +14,12 @@ from litestar.types import ASGIApp, Scope
 from decube.kit.errors import Denied, NotFound
 from decube.parts.web.api.shapes import WebSessionCreated
 from decube.parts.web.types import IdentityProvider, ProviderList, SignInReturn, SignInStart
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.clients import address_of
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.permissions import IS_PUBLIC
+from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.queries import read_query
+from decube.serving.rest.responses import json_response
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
@@ -42,9 +42,9 @@ class SignInRoutes:
     def handlers(self) -> list[HTTPRouteHandler]:
         """Return what the application routes to."""
         return [
-            get(PROVIDERS, opt=IS_PUBLIC)(self.providers),
-            post(SIGN_INS, opt=IS_PUBLIC)(self.start),
-            post(RETURNS, opt=IS_PUBLIC)(self.finish),
+            get(PROVIDERS, opt=PUBLIC_ROUTE)(self.providers),
+            post(SIGN_INS, opt=PUBLIC_ROUTE)(self.start),
+            post(RETURNS, opt=PUBLIC_ROUTE)(self.finish),
         ]
 
     async def providers(self, scope: Scope) -> ASGIApp:
@@ -52,7 +52,7 @@ class SignInRoutes:
         read_query(scope, ())
         found = self._sign_ins.providers if self._sign_ins is not None else ()
         listed = [IdentityProvider(issuer=one.issuer.url, name=one.name) for one in found]
-        return json_answer(_OK, ProviderList(providers=listed))
+        return json_response(_OK, ProviderList(providers=listed))
 
     async def start(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Return the address of the provider for a new sign-in."""
@@ -62,7 +62,7 @@ class SignInRoutes:
         # A page of another origin must not send users back to itself.
         if origin and not wanted.page.startswith(f"{origin}/"):
             raise Denied("page is not the address of the page that asks")
-        return json_answer(_CREATED, await self._known().start(wanted.issuer, wanted.page))
+        return json_response(_CREATED, await self._known().start(wanted.issuer, wanted.page))
 
     async def finish(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Exchange the provider's code for the token of a session."""
@@ -70,7 +70,7 @@ class SignInRoutes:
         returned = _returns.read(scope, body)
         opened = await self._known().finish(returned, address_of(scope))
         created = WebSessionCreated(token=opened.token, expires_in_seconds=opened.expires_in_s)
-        return json_answer(_CREATED, created)
+        return json_response(_CREATED, created)
 
     def _known(self) -> SignIns:
         if self._sign_ins is None:

@@ -15,8 +15,8 @@ from decube.serving.rest.operations import (
     json_of,
     map_of,
 )
+from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 _JOB: Final = "hello"
 """Name of the job in the examples, which work one after another."""

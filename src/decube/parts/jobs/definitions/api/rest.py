@@ -20,13 +20,12 @@ from decube.parts.jobs.definitions.api.shapes import (
     view_of,
 )
 from decube.serving.rest.access import set_object
-from decube.serving.rest.answers import Header, json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.conditional_writes import read_condition
 from decube.serving.rest.conditions import CHECKS_CONDITIONS
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_count, read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, Header, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -80,7 +79,7 @@ class JobRoutes:
             continue_token=parameters.get("continue", ""),
         )
         jobs = [view_of(job) for job in page.items]
-        return json_answer(
+        return json_response(
             _OK,
             JobList(
                 jobs,
@@ -97,7 +96,7 @@ class JobRoutes:
         self._access.user_of(scope)
         read_query(scope, ())
         view = view_of(await self._jobs.get(scope["path_params"]["name"]))
-        return json_answer(_OK, JobFound(view), _etag(view))
+        return json_response(_OK, JobFound(view), _etag(view))
 
     async def create_job(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Publish a job."""
@@ -112,7 +111,7 @@ class JobRoutes:
                 "resource_version must be empty: a new job has none", field="resource_version"
             )
         view = view_of(await self._jobs.create(job.name, job.spec(), job.labels))
-        return json_answer(_CREATED, JobStored(view), _etag(view))
+        return json_response(_CREATED, JobStored(view), _etag(view))
 
     async def update_job(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Replace the definition of a job."""
@@ -133,7 +132,7 @@ class JobRoutes:
             return await self._jobs.update(name, spec, job.labels, resource_version=version)
 
         view = view_of(await condition.write("job", partial(self._jobs.get, name), write))
-        return json_answer(_OK, JobStored(view), _etag(view))
+        return json_response(_OK, JobStored(view), _etag(view))
 
     async def delete_job(self, scope: Scope) -> ASGIApp:
         """Delete a job with its secrets."""
@@ -148,7 +147,7 @@ class JobRoutes:
         is_deleted = await condition.write("job", partial(self._jobs.get, name), write)
         # Runs that wait for a secret end now.
         await self._unblock(name)
-        return json_answer(_OK, Deleted(is_deleted))
+        return json_response(_OK, Deleted(is_deleted))
 
 
 def _of_job(verb: Verb) -> dict[str, Needs]:

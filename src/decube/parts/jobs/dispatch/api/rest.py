@@ -11,13 +11,12 @@ from litestar.types import ASGIApp, Scope
 from decube.kit.errors import Unavailable
 from decube.parts.jobs.dispatch.api.shapes import ExecutorList, view_of
 from decube.parts.jobs.protocol import Registration, Reports, WorkRequest
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.connection import is_gone
 from decube.serving.rest.direct import IS_DIRECT
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -69,21 +68,21 @@ class ExecutorRoutes:
         self._user_of(scope)
         read_query(scope, ())
         executors = [view_of(*one) for one in self._dispatcher.executors()]
-        return json_answer(_OK, ExecutorList(executors, len(executors)))
+        return json_response(_OK, ExecutorList(executors, len(executors)))
 
     async def open_session(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Register a process of an executor."""
         self._user_of(scope)
         registration = _registrations.read(scope, body)
         session = await self._dispatcher.register(scope["path_params"]["name"], registration)
-        return json_answer(_CREATED, session)
+        return json_response(_CREATED, session)
 
     async def end_session(self, scope: Scope) -> ASGIApp:
         """End a session at once, so that its name is free."""
         self._user_of(scope)
         names = scope["path_params"]
         await self._dispatcher.end(names["name"], names["session"])
-        return json_answer(_OK, Deleted(deleted=True))
+        return json_response(_OK, Deleted(deleted=True))
 
     async def get_work(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Wait for runs to start or to stop."""
@@ -96,12 +95,12 @@ class ExecutorRoutes:
                 raise Unavailable(f"executor {name} has disconnected")
             await self._recheck(scope)
 
-        return json_answer(_OK, await self._dispatcher.work(name, request, recheck))
+        return json_response(_OK, await self._dispatcher.work(name, request, recheck))
 
     async def report(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Take reports about attempts."""
         self._user_of(scope)
         reports = _reports.read(scope, body)
-        return json_answer(
+        return json_response(
             _OK, await self._dispatcher.report(scope["path_params"]["name"], reports)
         )

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from litestar.types import Receive, Scope, Send
 
-    from decube.serving.rest.answers import Header
+    from decube.serving.rest.responses import Header
 
 _RANGE: Final = re.compile(rb"bytes=([0-9]{0,15})-([0-9]{0,15})")
 

@@ -21,11 +21,11 @@ from decube.parts.jobs.logs.block import LogId
 from decube.parts.jobs.protocol import LogAppends, LogOutcome, LogOutcomes
 from decube.parts.jobs.runs.ids import check_run_id
 from decube.serving.rest.access import user_of
-from decube.serving.rest.answers import Answer, json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_boolean, read_query
+from decube.serving.rest.responses import Response, json_response
 from decube.serving.rest.websocket import is_websocket
 
 if TYPE_CHECKING:
@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from decube.parts.jobs.logs.reading import Chosen
     from decube.parts.jobs.logs.service import Logs
     from decube.parts.jobs.protocol import LogAppend
-    from decube.serving.rest.answers import Header
     from decube.serving.rest.cors import Cors
+    from decube.serving.rest.responses import Header
     from decube.serving.rest.routes import RestStreams
 
 LOG_PATH: Final = "/api/v1/runs/{id:str}/log"
@@ -90,7 +90,7 @@ class LogRoutes:
         offset = _number(parameters, "offset", OFFSET_MAX)
         is_end = read_boolean(parameters, "end")
         following = await self._logs.appending.append(log, offset, body, is_end=is_end)
-        return json_answer(_OK, LogAppended(following))
+        return json_response(_OK, LogAppended(following))
 
     async def append_logs(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Append to many logs."""
@@ -101,7 +101,7 @@ class LogRoutes:
         is_executor = EXECUTORS in user_of(scope).groups
         executor = scope["path_params"]["name"] if is_executor else ""
         outcomes = await asyncio.gather(*(self._append(one, executor) for one in appends))
-        return json_answer(_OK, LogOutcomes(tuple(outcomes)))
+        return json_response(_OK, LogOutcomes(tuple(outcomes)))
 
     async def _append(self, wanted: LogAppend, executor: str) -> LogOutcome:
         """Append to one log; an error does not affect the others."""
@@ -152,7 +152,7 @@ class LogRoutes:
         if part is None:
             return self._answer(chosen, Part(0, facts.size), _OK, facts.headers)
         if part.start >= part.end:
-            return Answer(_BEYOND, b"", ((b"content-range", b"bytes */%d" % facts.size),))
+            return Response(_BEYOND, b"", ((b"content-range", b"bytes */%d" % facts.size),))
         place = b"bytes %d-%d/%d" % (part.start, part.end - 1, facts.size)
         return self._answer(chosen, part, _PARTIAL, (*facts.headers, (b"content-range", place)))
 
@@ -181,7 +181,7 @@ class LogRoutes:
         """Return a stream, or a 204, which ends the attempts of a browser to connect again."""
         facts = await self._facts(chosen, offset)
         if has_events and facts.is_complete and offset >= facts.size:
-            return Answer(_NO_CONTENT, b"", ())
+            return Response(_NO_CONTENT, b"", ())
 
         async def stream(scope: Scope, receive: Receive, send: Send) -> None:
             sink: Sink = PlainSink(scope, send, facts.headers)

@@ -18,16 +18,16 @@ import msgspec
 
 from decube.kit.errors import DecubeError, Denied, Unauthenticated
 from decube.serving.rest import websocket
-from decube.serving.rest.answers import STREAMED
 from decube.serving.rest.connection import break_off
 from decube.serving.rest.errors import error_detail
+from decube.serving.rest.responses import STREAMED
 
 if TYPE_CHECKING:
     from litestar.types import Scope, Send
 
     from decube.parts.jobs.logs.block import LogId
-    from decube.serving.rest.answers import Header
     from decube.serving.rest.cors import Cors
+    from decube.serving.rest.responses import Header
     from decube.serving.rest.websocket import WebSocket
 
 PLAIN: Final = (

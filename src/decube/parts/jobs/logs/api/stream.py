@@ -39,7 +39,7 @@ async def send_log(
     """Send all pieces. Raises errors until the response has begun."""
     await sink.open()
     scope, receive, send = exchange
-    refusal = streams.refusal_of(scope)
+    refusal = streams.revocation_of(scope)
     gone = asyncio.create_task(wait_until_gone(receive), name="log-client-gone")
     stopping = asyncio.create_task(streams.drain.wait_until_begun(), name="log-drain")
     reason: DecubeError | None = None

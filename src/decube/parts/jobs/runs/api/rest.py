@@ -20,10 +20,10 @@ from decube.parts.jobs.runs.api.shapes import (
 )
 from decube.parts.jobs.runs.history import RunQuery
 from decube.serving.rest.access import set_object
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_count, read_query
+from decube.serving.rest.responses import json_response
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -94,7 +94,7 @@ class RunRoutes:
         )
         page = await self._history.list(query)
         runs = [view_of(self._waiting.explained(run)) for run in page.runs]
-        return json_answer(_OK, RunList(runs, len(runs), page.before))
+        return json_response(_OK, RunList(runs, len(runs), page.before))
 
     async def create_run(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Queue a run."""
@@ -110,7 +110,7 @@ class RunRoutes:
         read_query(scope, ())
         requests = [run.request() for run in (await _batches.read_large(scope, body)).runs]
         runs = await self._runs.queue_all(user, requests)
-        return json_answer(_CREATED, RunsQueued([run.metadata.name for run in runs]))
+        return json_response(_CREATED, RunsQueued([run.metadata.name for run in runs]))
 
     async def get_run(self, scope: Scope) -> ASGIApp:
         """Read a run; with `wait`, after it has finished or after some seconds."""
@@ -142,4 +142,4 @@ class RunRoutes:
         return self._answer(run, _CREATED)
 
     def _answer(self, run: Run, status: int = _OK) -> ASGIApp:
-        return json_answer(status, RunFound(view_of(self._waiting.explained(run))))
+        return json_response(status, RunFound(view_of(self._waiting.explained(run))))

@@ -8,8 +8,8 @@ from decube.parts.jobs.schedules.api import shapes
 from decube.parts.jobs.schedules.api.rest import NEXT_TIMES_MAX
 from decube.parts.jobs.schedules.service import ScheduleChange
 from decube.serving.rest.operations import BODY_ERRORS, STORE_ERRORS, Operation, Schema, json_of
+from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
-from decube.serving.rest.shapes import Deleted
 
 _ROOT: Final = "/api/v1/schedules"
 _ONE: Final = f"{_ROOT}/{{name}}"

@@ -19,11 +19,10 @@ from decube.parts.jobs.schedules.api.shapes import (
 )
 from decube.parts.jobs.schedules.service import ScheduleChange
 from decube.serving.rest.access import set_object
-from decube.serving.rest.answers import json_answer
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.queries import read_count, read_query
-from decube.serving.rest.shapes import Deleted
+from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -89,7 +88,7 @@ class ScheduleRoutes:
         listed = ScheduleList(
             views, len(views), page.continue_token, page.unreadable, page.unreadable_names
         )
-        return json_answer(_OK, listed)
+        return json_response(_OK, listed)
 
     async def create_schedule(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Create a schedule."""
@@ -116,7 +115,7 @@ class ScheduleRoutes:
         """Delete a schedule."""
         self._user_of(scope)
         read_query(scope, ())
-        return json_answer(_OK, Deleted(await self._schedules.delete(_name(scope))))
+        return json_response(_OK, Deleted(await self._schedules.delete(_name(scope))))
 
     async def pause_schedule(self, scope: Scope) -> ASGIApp:
         """Start no runs until the schedule is resumed."""
@@ -132,7 +131,7 @@ class ScheduleRoutes:
         read_query(scope, ())
         run_id = await self._schedules.trigger(_name(scope), user)
         set_object(scope, run_id)
-        return json_answer(_CREATED, ScheduleTriggered(run_id))
+        return json_response(_CREATED, ScheduleTriggered(run_id))
 
     async def _set_paused(self, scope: Scope, *, paused: bool) -> ASGIApp:
         self._user_of(scope)
@@ -141,7 +140,7 @@ class ScheduleRoutes:
 
     def _answer(self, schedule: Schedule, status: int = _OK) -> ASGIApp:
         upcoming = self._schedules.next_times(schedule, NEXT_TIMES)
-        return json_answer(status, ScheduleFound(view_of(schedule, upcoming)))
+        return json_response(status, ScheduleFound(view_of(schedule, upcoming)))
 
 
 def _name(scope: Scope) -> str:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.errors import NotFound, Unavailable, answer_of
+from decube.kit.errors import NotFound, Unavailable, mapping_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -64,7 +64,7 @@ class Upstream:
         """Answer with an error, if nothing was sent yet."""
         if self._is_begun:
             return
-        code = 404 if isinstance(error, NotFound) else answer_of(error).http_status
+        code = 404 if isinstance(error, NotFound) else mapping_of(error).http_status
         status = {
             "kind": "Status",
             "apiVersion": "v1",

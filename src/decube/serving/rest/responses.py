@@ -28,7 +28,7 @@ _WITHOUT_LENGTH: Final = (204, 304)
 """RFC 9110, 8.6 forbids a length with 204, and with 304 it would be that of the omitted body."""
 
 
-class Answer:
+class Response:
     """A complete response."""
 
     __slots__ = ("body", "headers", "status")
@@ -47,6 +47,12 @@ class Answer:
         await send({"type": "http.response.body", "body": self.body, "more_body": False})
 
 
-def json_answer(status: int, content: msgspec.Struct, *headers: Header) -> Answer:
-    """Answer with JSON and a newline, so that a shell prompt starts on its own line."""
-    return Answer(status, _encode(content) + b"\n", (JSON, *headers))
+def json_response(status: int, content: msgspec.Struct, *headers: Header) -> Response:
+    """Return a JSON response. It ends with a newline, for shell prompts."""
+    return Response(status, _encode(content) + b"\n", (JSON, *headers))
+
+
+class Deleted(msgspec.Struct, frozen=True):
+    """Whether the object existed."""
+
+    deleted: bool
