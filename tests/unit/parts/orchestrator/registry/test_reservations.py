@@ -133,8 +133,8 @@ async def test_two_servers_never_give_the_same_numbers(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two servers share ranges that have exactly enough numbers."""
-    addresses = reservations.ADDRESSES._replace(size=12, reserved_count=4)
-    monkeypatch.setattr(reservations, "ADDRESSES", addresses)
+    addresses = reservations.CLUSTER_IPS._replace(size=12, static_band=4)
+    monkeypatch.setattr(reservations, "CLUSTER_IPS", addresses)
     servers = [Registry(store, ManualClock(), RandomIds()) for _ in range(2)]
 
     async def fill(server: int) -> list[str]:
