@@ -13,9 +13,9 @@ from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.apiserver.impersonation import HEADERS, impersonated
 from decube.parts.orchestrator.identity.join_tokens import is_join_token
-from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.model.errors import StatusError, denial, forbidden
 from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.node_users import node_of
 from decube.serving.open_streams import Permit
 from decube.serving.rest.clients import address_of, certificate_of, is_owner
 from decube.serving.rest.web_session import check_session, session_of

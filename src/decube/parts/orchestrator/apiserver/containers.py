@@ -10,9 +10,9 @@ from decube.access.users import ADMINISTRATORS
 from decube.parts.orchestrator.apiserver.answers import Pieces, Stream
 from decube.parts.orchestrator.apiserver.links import pass_on
 from decube.parts.orchestrator.apiserver.proxying import Proxy, proxied_path
-from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.nodes import is_simulated
 from decube.parts.orchestrator.registry.options import WriteOptions
 

@@ -13,9 +13,9 @@ import msgspec
 
 from decube.parts.orchestrator.apiserver.answers import Answer, json_answer
 from decube.parts.orchestrator.identity.join_tokens import TTL_S_MAX, JoinTokens, holder_of
-from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.registry.formats import subdomain
+from decube.parts.orchestrator.model.node_users import node_of
+from decube.parts.orchestrator.validation.formats import subdomain
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

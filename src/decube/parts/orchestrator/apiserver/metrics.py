@@ -16,9 +16,9 @@ from decube.parts.orchestrator.apiserver.answers import Answer, json_answer
 from decube.parts.orchestrator.apiserver.bodies import read_body
 from decube.parts.orchestrator.apiserver.tables.answers import partial
 from decube.parts.orchestrator.apiserver.tables.columns import NAME, Column, at
-from decube.parts.orchestrator.identity.node_certificates import NODE_PREFIX
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.registry.selection import read_selection
 from decube.parts.orchestrator.usage.kinds import GROUPS
@@ -182,6 +182,6 @@ def _table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
 
 def _check_nodes(reports: Reports, user: str) -> None:
     """Refuse what an agent says about other nodes. Raises `StatusError`."""
-    node = user.removeprefix(NODE_PREFIX)
+    node = user.removeprefix(NODE_USER_PREFIX)
     if node != user and any(one.name != node for one in reports.nodes):
         raise StatusError("Forbidden", f'node "{node}" can only report about itself')

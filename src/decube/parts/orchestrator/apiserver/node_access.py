@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.model.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -19,6 +18,7 @@ from decube.parts.orchestrator.model.kinds import (
     VOLUME_ATTACHMENTS,
 )
 from decube.parts.orchestrator.model.local_volumes import NODE_LABEL
+from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.pods import referenced_objects
 from decube.parts.orchestrator.model.volumes import is_bound_to
 

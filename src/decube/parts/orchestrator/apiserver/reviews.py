@@ -15,7 +15,7 @@ from decube.parts.orchestrator.identity.account_tokens import Identified
 from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.registry.accepting import accept
+from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
@@ -46,7 +46,9 @@ class Reviews:
         self, target: Target, user: User, sent: Object, options: WriteOptions
     ) -> Object:
         """Return the question with its answer as its status. Raises `Refused`."""
-        item = await offload(await weight_of(target.kind, sent), accept, target.kind, sent, options)
+        item = await offload(
+            await weight_of(target.kind, sent), decode_request_object, target.kind, sent, options
+        )
         if len(item.get("spec", {}).get("groups", ())) > _GROUPS_MAX:
             raise bad_request(f"a review can have at most {_GROUPS_MAX} groups")
         match target.kind.kind:

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.identity.account_tokens import BINDABLE, user_name
-from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.model.errors import (
     bad_request,
@@ -19,7 +18,8 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.registry.accepting import accept
+from decube.parts.orchestrator.model.node_users import node_of
+from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
@@ -58,7 +58,9 @@ class TokenRequests:
 
     async def answer(self, target: Target, sent: Object, options: WriteOptions) -> Object:
         """Return the request with a token in its status. Raises `Refused`."""
-        request = await offload(await weight_of(REQUESTS, sent), accept, REQUESTS, sent, options)
+        request = await offload(
+            await weight_of(REQUESTS, sent), decode_request_object, REQUESTS, sent, options
+        )
         account = await self._known.get(target.kind, *target.place)
         if account is None:
             raise not_found(target.kind, target.name)

@@ -12,14 +12,14 @@ from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.applying import apply
-from decube.parts.orchestrator.registry.metadata import place
 from decube.parts.orchestrator.registry.node_leases import NAMESPACE as NODE_LEASES
 from decube.parts.orchestrator.registry.options import Validation, WriteOptions
 from decube.parts.orchestrator.registry.patches.merge import merge
 from decube.parts.orchestrator.registry.patches.operations import apply_operations
 from decube.parts.orchestrator.registry.patches.strategic import patch_object
 from decube.parts.orchestrator.registry.repeated_renewals import read_renewal
-from decube.parts.orchestrator.registry.strategies.core.taints import keep_pods_away
+from decube.parts.orchestrator.registry.strategies.core.nodes import keep_pods_away
+from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -120,12 +120,12 @@ class Writes:
         if target.subresource == "binding" or kind.resource == "bindings":
             # The old form names the pod only in the body.
             pod = target.name or item.get("metadata", {}).get("name", "")
-            place(kind, item, target.namespace, pod)
+            ensure_name_and_namespace(kind, item, target.namespace, pod)
             options.created_name = pod
             await self._resources.review_part(kind, item, options)
             await self._resources.bind((target.namespace, pod), item, options)
             return json_answer(_SUCCESS, _CREATED)
-        place(kind, item, target.namespace or "default")
+        ensure_name_and_namespace(kind, item, target.namespace or "default")
         if kind.title == "nodes":
             item = keep_pods_away(item)
         options.created_name = str(item["metadata"].get("name") or "")
@@ -135,7 +135,7 @@ class Writes:
 
     async def _update(self, target: Target, item: Object, options: WriteOptions) -> Answer:
         kind = target.kind
-        place(kind, item, *target.place)
+        ensure_name_and_namespace(kind, item, *target.place)
         metadata = item["metadata"]
 
         def replace(_: Object) -> Object:
@@ -165,7 +165,7 @@ class Writes:
         if not isinstance(metadata, dict):
             raise bad_request("the metadata of a configuration is an object")
         # The configuration itself stays as the client wrote it.
-        place(target.kind, {"metadata": {**metadata}}, *target.place)
+        ensure_name_and_namespace(target.kind, {"metadata": {**metadata}}, *target.place)
         item, is_new = await apply(self._resources, target.kind, target.place, config, options)
         return json_answer(item, _CREATED if is_new else _OK)
 

@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.controllers.runtime.controller import OwnChanges
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, status_change
-from decube.parts.orchestrator.identity.user_certificates import SIGNER, UserCertificates
 from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.validation.certificate_requests import CLIENT_SIGNER
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.identity.user_certificates import UserCertificates
     from decube.parts.orchestrator.model.metadata import Object
 
 
@@ -28,7 +29,7 @@ class CertificateRequests(OwnChanges):
         status = item.get("status", {})
         conditions = status.get("conditions") or []
         decisions = {one["type"] for one in conditions}
-        if item["spec"]["signerName"] != SIGNER or status.get("certificate"):
+        if item["spec"]["signerName"] != CLIENT_SIGNER or status.get("certificate"):
             return Plan()
         if "Approved" not in decisions or decisions & {"Denied", "Failed"}:
             return Plan()

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.pods import is_terminal
-from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
+from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.job.tracking import Counts
@@ -109,7 +109,7 @@ def _indexes(counts: Counts) -> End | None:
 def _is_enough(rule: dict[str, Any], counts: Counts) -> bool:
     needed, done = rule.get("succeededCount"), counts.done
     if rule.get("succeededIndexes"):
-        wanted = read_indexes(rule["succeededIndexes"], counts.spec["completions"])
+        wanted = parse_completion_indexes(rule["succeededIndexes"], counts.spec["completions"])
         done = done & wanted
         needed = len(wanted) if needed is None else needed
     return needed is not None and len(done) >= needed

@@ -14,22 +14,13 @@ from decube.kit.certificate_authority import WRONG_TIME_ZONE, LeafRequest, Valid
 from decube.kit.certificates import fingerprint_of, read_certificates, read_request
 from decube.parts.orchestrator.identity.files import derive
 from decube.parts.orchestrator.model.errors import bad_request
+from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.access.users import User
     from decube.kit.certificate_authority import Authority
-
-NODES: Final = "system:nodes"
-NODE_PREFIX: Final = "system:node:"
 _VALID: Final = timedelta(days=90)
-
-
-def node_of(user: User) -> str:
-    """Return the node whose agent a user is, "" for others."""
-    is_agent = NODES in user.groups and user.name.startswith(NODE_PREFIX)
-    return user.name.removeprefix(NODE_PREFIX) if is_agent else ""
 
 
 class NodeCertificates:
@@ -57,7 +48,9 @@ class NodeCertificates:
             found = read_request(request.encode())
         except ValueError as error:
             raise bad_request(str(error)) from error
-        wanted = LeafRequest(f"{NODE_PREFIX}{node}", (), server=False, client=True, groups=(NODES,))
+        wanted = LeafRequest(
+            f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
+        )
         validity = Validity(now, _VALID, WRONG_TIME_ZONE)
         return certify(self._authority, wanted, validity, found.public_key()).decode()
 
@@ -70,7 +63,7 @@ class NodeCertificates:
         except (InvalidSignature, ValueError, TypeError):
             return False
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-        is_node = [name.value for name in names] == [f"{NODE_PREFIX}{node}"]
+        is_node = [name.value for name in names] == [f"{NODE_USER_PREFIX}{node}"]
         return is_node and key == certificate.public_key()
 
     @cached_property

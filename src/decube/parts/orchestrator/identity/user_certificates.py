@@ -12,20 +12,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cryptography.x509.oid import NameOID
 
-from decube.access.users import ADMINISTRATORS
 from decube.kit.certificate_authority import LeafRequest, Validity, certify
-from decube.kit.certificates import read_request
 from decube.kit.errors import Invalid
+from decube.parts.orchestrator.validation.certificate_requests import (
+    parse_client_csr,
+    requested_groups,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from datetime import datetime
 
-    from cryptography.x509 import CertificateSigningRequest
-
     from decube.kit.certificate_authority import Authority
-
-SIGNER: Final = "kubernetes.io/kube-apiserver-client"
 _VALID: Final = timedelta(days=365)
 _VALID_MIN: Final = timedelta(minutes=10)
 _CLIENT_AUTH: Final = "client auth"
@@ -41,35 +39,18 @@ class UserCertificates:
     def sign(self, spec: dict[str, Any], now: datetime) -> str:
         """Return the certificate for a request, as in its status. Raises `Invalid`."""
         _check_usages(spec.get("usages") or ())
-        found = read_user_request(spec["request"])
+        found = parse_client_csr(spec["request"])
         names = found.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         if not names:
             raise Invalid("the certificate request has no common name")
         wanted = LeafRequest(
-            str(names[0].value), (), server=False, client=True, groups=groups_of(found)
+            str(names[0].value), (), server=False, client=True, groups=requested_groups(found)
         )
         seconds = spec.get("expirationSeconds")
         asked = _VALID if seconds is None else timedelta(seconds=seconds)
         validity = Validity(now, min(max(asked, _VALID_MIN), _VALID))
         signed = certify(self._authority(), wanted, validity, found.public_key())
         return base64.b64encode(signed).decode()
-
-
-def read_user_request(encoded: str) -> CertificateSigningRequest:
-    """Return a request as clients send it. Raises `Invalid`, also for an administrator's."""
-    try:
-        found = read_request(base64.b64decode(encoded))
-    except ValueError as error:
-        raise Invalid(str(error)) from error
-    if ADMINISTRATORS in groups_of(found):
-        raise Invalid(f"use of {SIGNER} signer with {ADMINISTRATORS} group is not allowed")
-    return found
-
-
-def groups_of(request: CertificateSigningRequest) -> list[str]:
-    """Return the groups that a request names."""
-    found = request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    return [str(one.value) for one in found]
 
 
 def _check_usages(usages: Sequence[str]) -> None:

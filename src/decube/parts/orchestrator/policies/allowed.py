@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.policies.types import Group
-from decube.parts.orchestrator.registry.strategies.core.values import PROTOCOLS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -15,8 +15,8 @@ import msgspec
 from decube.kit.errors import Invalid
 from decube.model.label_selector import LabelSelector
 from decube.model.selector import Operator, Requirement, Selector
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.policies.types import Changes
-from decube.parts.orchestrator.registry.strategies.core.values import PROTOCOLS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -20,10 +20,9 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
-from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
 from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, create_many
-from decube.parts.orchestrator.registry.metadata import begin, generated_name, refuse_invalid
+from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.namespaces import Namespaces
 from decube.parts.orchestrator.registry.patches.managed.tracking import track_create
 from decube.parts.orchestrator.registry.quotas.charging import Charging
@@ -33,6 +32,11 @@ from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.swapping import Besides, is_at, row_in
 from decube.parts.orchestrator.registry.versioned_store import as_written, store_of
 from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.validation.metadata import (
+    generated_name,
+    init_metadata,
+    raise_if_invalid,
+)
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
@@ -172,7 +176,7 @@ class Creation:
         """Create objects that this server made; see `batches.create_many`."""
         now = rfc3339(self._clock.now())
         for item in items:
-            begin(item["metadata"], self._ids.uid(), now)
+            init_metadata(item["metadata"], self._ids.uid(), now)
         lease = await self._expiry.lease_for(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
@@ -221,14 +225,14 @@ def _defaulted(
     kind: ResourceKind, sent: Object, options: WriteOptions, birth: tuple[str, str], weight: int
 ) -> Object:
     """Return a new object as admission sees it; `birth` is its uid and time. Raises `StatusError`."""
-    item = accept(kind, sent, options)
+    item = decode_request_object(kind, sent, options)
     if item["metadata"].pop("resourceVersion", ""):
         raise StatusError(
             "InternalError", "resourceVersion should not be set on objects to be created"
         )
-    begin(item["metadata"], *birth)
+    init_metadata(item["metadata"], *birth)
     _limit_expansion(item, weight)
-    strategy_of(kind).default(item)
+    strategy_of(kind).set_defaults(item)
     _limit_expansion(item, weight)
     track_create(kind, item, options)
     return item
@@ -243,16 +247,16 @@ def _limit_expansion(item: Object, weight: int) -> None:
 def _validate(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
     """Complete a new object after admission, and validate it. Raises `StatusError`."""
     rules, metadata = strategy_of(kind), item["metadata"]
-    rules.prepare_create(item)
+    rules.prepare_for_create(item)
     if options.user is not None:
         rules.set_creator(item, options.user)
     metadata.pop("generation", None)
     if rules.has_generation:
         metadata["generation"] = 1
     causes = FieldErrors()
-    rules.check_create(item, causes)
-    refuse_invalid(kind, item, rules.check_name, causes)
-    options.warnings += rules.warnings(item)
+    rules.validate_create(item, causes)
+    raise_if_invalid(kind, item, rules.validate_name, causes)
+    options.warnings += rules.warnings_on_create(item)
 
 
 def _refuse_terminating(kind: ResourceKind, sent: Object) -> None:

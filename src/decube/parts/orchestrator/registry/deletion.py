@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from decube.kit.errors import Exhausted
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, not_found
+from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.registry.full_store import is_full
-from decube.parts.orchestrator.registry.metadata import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.registry.reservations import released, released_by_name
 from decube.parts.orchestrator.registry.rows import decode, encode_change, read_unchecked_row
 from decube.parts.orchestrator.registry.strategies.all import strategy_of

@@ -10,13 +10,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.finalizers import FOREGROUND
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     is_deletion_requested,
     is_local,
     state_of,
 )
-from decube.parts.orchestrator.registry.metadata import FOREGROUND
 from decube.store.limits import QUOTA
 from decube.store.types import KeyRange, RangeRequest
 

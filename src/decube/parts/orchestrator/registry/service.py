@@ -15,7 +15,6 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PRIORITY_CLASSES, RESOURCE_QUOTAS, built_in_kinds
-from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.admission.nodes import check_node
 from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
 from decube.parts.orchestrator.registry.admission.reviews import Reviews
@@ -24,6 +23,7 @@ from decube.parts.orchestrator.registry.binding import bind
 from decube.parts.orchestrator.registry.creation import Creation
 from decube.parts.orchestrator.registry.custom.rule_checks import RuleChecks
 from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
+from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.deletion import Deletion, is_finished
 from decube.parts.orchestrator.registry.expiry import Expiry
 from decube.parts.orchestrator.registry.full_store import (
@@ -31,7 +31,6 @@ from decube.parts.orchestrator.registry.full_store import (
     delete_contents,
     require_removable,
 )
-from decube.parts.orchestrator.registry.metadata import carry_over, check_change, refuse_invalid
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions, options_object
 from decube.parts.orchestrator.registry.patches.managed.tracking import is_unchanged, track_update
 from decube.parts.orchestrator.registry.reservations import released, reserve
@@ -42,6 +41,11 @@ from decube.parts.orchestrator.registry.swapping import Besides, swap
 from decube.parts.orchestrator.registry.unreadable import require_readable
 from decube.parts.orchestrator.registry.versioned_store import as_written, has_old_rows, store_of
 from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.validation.metadata import (
+    preserve_system_fields,
+    raise_if_invalid,
+    validate_object_meta_update,
+)
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
@@ -323,16 +327,16 @@ async def _changed(
     if not isinstance(sent, dict):
         raise bad_request("the result of the patch is not an object")
     weight = max(weight, await weight_of(kind, sent))
-    return before, await offload(weight, accept, kind, sent, options, before), weight
+    return before, await offload(weight, decode_request_object, kind, sent, options, before), weight
 
 
 def _default_update(request: AdmissionRequest, now: str) -> None:
     """Make the object of an update what admission sees."""
     after, before, rules = request.item or {}, request.old or {}, strategy_of(request.kind)
-    carry_over(after["metadata"], before["metadata"])
-    rules.default(after)
+    preserve_system_fields(after["metadata"], before["metadata"])
+    rules.set_defaults(after)
     if request.client.subresource == "status":
-        rules.prepare_status(after, before)
+        rules.prepare_for_status_update(after, before)
     track_update(request.kind, after, before, request.client, now)
 
 
@@ -342,22 +346,24 @@ def _validate_update(request: AdmissionRequest, *, is_mutated: bool) -> None:
     subresource = request.client.subresource
     if subresource != "status":
         if subresource:
-            rules.prepare_part(after, before, subresource)
+            rules.prepare_for_subresource_update(after, before, subresource)
         else:
-            rules.prepare_update(after, before)
-        if rules.has_generation and _is_changed(after, before, with_status=rules.counts_status):
+            rules.prepare_for_update(after, before)
+        if rules.has_generation and _is_changed(
+            after, before, with_status=rules.status_bumps_generation
+        ):
             after["metadata"]["generation"] = before["metadata"].get("generation", 0) + 1
     elif is_mutated:
-        rules.prepare_status(after, before)
+        rules.prepare_for_status_update(after, before)
     causes = FieldErrors()
-    check_change(after["metadata"], before["metadata"], causes)
+    validate_object_meta_update(after["metadata"], before["metadata"], causes)
     if subresource == "status":
-        rules.check_status(after, before, causes)
+        rules.validate_status_update(after, before, causes)
     elif subresource:
-        rules.check_part(after, before, subresource, causes)
+        rules.validate_subresource_update(after, before, subresource, causes)
     else:
-        rules.check_update(after, before, causes)
-    refuse_invalid(request.kind, after, rules.check_name, causes)
+        rules.validate_update(after, before, causes)
+    raise_if_invalid(request.kind, after, rules.validate_name, causes)
 
 
 def _is_changed(after: Object, before: Object, *, with_status: bool) -> bool:

@@ -8,7 +8,7 @@ from hashlib import shake_128
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.registry.strategies.core.values import PROTOCOLS
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.service_proxy.backends import Backends, backends_of
 
 if TYPE_CHECKING:

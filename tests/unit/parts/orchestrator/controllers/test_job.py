@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.job.tracking import FAILURES, FINALIZ
 from decube.parts.orchestrator.controllers.job_indexes import INDEX, write_indexes
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan
 from decube.parts.orchestrator.model.metadata import controller_reference
-from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
+from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
@@ -128,7 +128,7 @@ def test_a_job_fails_at_its_deadline() -> None:
 )
 def test_indexes_have_a_short_form(text: str, indexes: set[int]) -> None:
     assert write_indexes(indexes) == text
-    assert read_indexes(text, 100) == indexes
+    assert parse_completion_indexes(text, 100) == indexes
 
 
 @pytest.mark.parametrize(

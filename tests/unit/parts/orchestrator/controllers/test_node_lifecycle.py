@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.node_lifecycle.orphaned_pods import W
 from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_taints
 from decube.parts.orchestrator.controllers.node_zones import Decision, Health, Zones
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Plan, Remove
-from decube.parts.orchestrator.registry.strategies.core.taints import keep_pods_away
+from decube.parts.orchestrator.registry.strategies.core.nodes import keep_pods_away
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_requests,
 )
-from decube.parts.orchestrator.registry.strategies.core.values import SAFE_SYSCTLS_SINCE
+from decube.parts.orchestrator.model.sysctls import SAFE_SYSCTLS_SINCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

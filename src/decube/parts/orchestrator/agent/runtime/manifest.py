@@ -11,13 +11,9 @@ from decube.kit.manifest_yaml import KUBECTL, list_items
 from decube.kit.yaml_documents import YamlError, parse_document, parse_documents
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.pods import referenced_objects
-from decube.parts.orchestrator.registry.accepting import accept
-from decube.parts.orchestrator.registry.metadata import begin, refuse_invalid
-from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
+from decube.parts.orchestrator.validation.metadata import init_metadata
+from decube.parts.orchestrator.validation.pods import complete_static_pod, decode_static_pod
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -44,7 +40,7 @@ def static_pod(text: str, node: str, now: datetime) -> Object:
 
 def _pod_of(sent: Object, uid: str, node: str, now: datetime) -> Object:
     """Return a validated pod. Raises `StatusError` and `Invalid`."""
-    pod = accept(PODS, sent, WriteOptions(validation="Strict"))
+    pod = decode_static_pod(sent)
     _complete(pod, uid, node, now)
     if needs := referenced_objects(pod):
         title, _, name = min(needs)
@@ -66,8 +62,8 @@ def _only_object(text: str) -> Object:
 
 def _complete(pod: Object, uid: str, node: str, now: datetime) -> None:
     """Set what the API would set, and check the pod. Raises `StatusError`."""
-    metadata, spec, rules, causes = pod["metadata"], pod["spec"], strategy_of(PODS), FieldErrors()
-    begin(metadata, uid, rfc3339(now))
+    metadata, spec = pod["metadata"], pod["spec"]
+    init_metadata(metadata, uid, rfc3339(now))
     metadata["name"] = f"{metadata.get('name', '')}-{node}"
     metadata.setdefault("namespace", "default")
     own = {"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": uid}
@@ -76,7 +72,4 @@ def _complete(pod: Object, uid: str, node: str, now: datetime) -> None:
     # The pod belongs to its machine, whatever happens to that.
     always = {"operator": "Exists", "effect": "NoExecute"}
     spec["tolerations"] = [*spec.get("tolerations", ()), always]
-    rules.default(pod)
-    rules.prepare_create(pod)
-    rules.check_create(pod, causes)
-    refuse_invalid(PODS, pod, rules.check_name, causes)
+    complete_static_pod(pod)

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.pods import is_ready
-from decube.parts.orchestrator.registry.strategies.workloads.daemon_sets import GENERATION
+from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -95,7 +95,7 @@ def _again_s(item: Object, daemons: Daemons, status: dict[str, Any]) -> float | 
 def _pod(item: Object, node: str, mark: str) -> Object:
     pod = pod_of(item, item["spec"]["template"])
     labels = {**pod["metadata"]["labels"], HASH: mark}
-    if generation := item["metadata"].get("annotations", {}).get(GENERATION):
+    if generation := item["metadata"].get("annotations", {}).get(DAEMON_SET_GENERATION):
         labels[_GENERATION_LABEL] = generation
     pod["metadata"]["labels"] = labels
     pod["spec"]["tolerations"] = tolerations(pod["spec"])

@@ -13,7 +13,7 @@ import msgspec
 
 from decube.parts.orchestrator.controllers.portions import portion
 from decube.parts.orchestrator.model.metadata import controller_reference, name_of
-from decube.parts.orchestrator.registry.metadata import SUFFIX_LETTERS
+from decube.parts.orchestrator.validation.metadata import SUFFIX_LETTERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

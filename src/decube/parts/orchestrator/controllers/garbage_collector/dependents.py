@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Remove, Step
-from decube.parts.orchestrator.registry.metadata import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

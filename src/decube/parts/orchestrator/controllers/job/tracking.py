@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.job_ends import FAILS, decided
 from decube.parts.orchestrator.controllers.job_indexes import index_of
 from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 from decube.parts.orchestrator.model.pods import is_active, is_terminal, phase_of
-from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
+from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -61,13 +61,17 @@ class Counts:
 
     def _count_indexes(self) -> None:
         completions = self.spec["completions"]
-        self.done_before = read_indexes(self.status.get("completedIndexes", ""), completions)
+        self.done_before = parse_completion_indexes(
+            self.status.get("completedIndexes", ""), completions
+        )
         self.done = self.done_before | {_index(pod) for pod in self.new_succeeded}
         self.succeeded = len(self.done)
         self.failed_indexes: set[int] = set()
         limit = self.spec.get("backoffLimitPerIndex")
         if limit is not None:
-            self.failed_indexes = read_indexes(self.status.get("failedIndexes", ""), completions)
+            self.failed_indexes = parse_completion_indexes(
+                self.status.get("failedIndexes", ""), completions
+            )
             for pod in self.new_failed:
                 verdict = self.judge(pod)
                 if verdict.fails_index or (verdict.counts and failures_of(pod) >= limit):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
-from decube.parts.orchestrator.registry.metadata import generated_name
+from decube.parts.orchestrator.validation.metadata import generated_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.identity.node_certificates import node_of
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
@@ -12,6 +11,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     node_of_volume,
 )
+from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.pods import referenced_objects
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.parts.orchestrator.registry.strategies.core.values import SAFE_SYSCTLS_SINCE
+from decube.parts.orchestrator.model.sysctls import SAFE_SYSCTLS_SINCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

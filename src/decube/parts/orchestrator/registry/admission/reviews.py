@@ -13,7 +13,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Protocol
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.accepting import accept
 from decube.parts.orchestrator.registry.admission.nodes import check_node
 from decube.parts.orchestrator.registry.admission.parts import (
     complete_part,
@@ -27,6 +26,7 @@ from decube.parts.orchestrator.registry.admission.policies.validating import Val
 from decube.parts.orchestrator.registry.admission.reinvocation import Again
 from decube.parts.orchestrator.registry.admission.storage import check_growth
 from decube.parts.orchestrator.registry.admission.webhooks.dispatching import Webhooks
+from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
@@ -142,12 +142,12 @@ def _completed(request: AdmissionRequest, patched: Object) -> Object:
     """Return an object that a webhook changed, with its defaults. Raises `Refused`."""
     if patched.get("kind", request.kind.kind) != request.kind.kind:
         return complete_part(patched)
-    item = accept(request.kind, patched, WriteOptions(validation="Ignore"))
+    item = decode_request_object(request.kind, patched, WriteOptions(validation="Ignore"))
     before, metadata = (request.item or item)["metadata"], item["metadata"]
     for name in (*_KEPT, *(("name",) if request.operation == "UPDATE" else ())):
         if name in before:
             metadata[name] = before[name]
         else:
             metadata.pop(name, None)
-    strategy_of(request.kind).default(item)
+    strategy_of(request.kind).set_defaults(item)
     return item

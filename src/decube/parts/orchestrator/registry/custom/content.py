@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from decube.kit.document_limits import abridged
-from decube.parts.orchestrator.registry import formats
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

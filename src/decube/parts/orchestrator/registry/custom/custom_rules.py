@@ -23,28 +23,28 @@ class CustomRules(Strategy):
 
     def __init__(self, custom: CustomType) -> None:
         self._custom = custom
-        self.counts_status = not custom.has_status
+        self.status_bumps_generation = not custom.has_status
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Remove the status, if it has an URL of its own."""
         if self._custom.has_status:
             item.pop("status", None)
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Keep the status, if it has an URL of its own."""
         if self._custom.has_status:
             keep(item, before, "status")
 
-    def prepare_status(self, item: Object, before: Object) -> None:
+    def prepare_for_status_update(self, item: Object, before: Object) -> None:
         """Keep everything but the status."""
         status: Any = item.get("status")
-        super().prepare_status(item, before)
+        super().prepare_for_status_update(item, before)
         if status is None:
             del item["status"]
         else:
             item["status"] = status
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new object."""
         schema = self._custom.schema
         Checker(causes).check(item, schema.source)
@@ -52,7 +52,7 @@ class CustomRules(Strategy):
         check_objects(item, schema, "", causes)
         check_lists(item, schema, "", causes)
 
-    def check_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a changed object. What was wrong before can stay."""
         schema, faults = self._custom.schema, FieldErrors()
         Checker(causes).check(item, schema.source, old=before)
@@ -62,7 +62,7 @@ class CustomRules(Strategy):
         if not faults:
             check_lists(item, schema, "", causes)
 
-    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a changed status."""
         schema = self._custom.schema.fields.get("status")
         if schema is not None and "status" in item:

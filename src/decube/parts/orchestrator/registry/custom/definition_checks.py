@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.custom.json_paths import parse_path
 from decube.parts.orchestrator.registry.custom.selectable_fields import check_selectable
 from decube.parts.orchestrator.registry.custom.structure import check_schema
@@ -12,6 +11,7 @@ from decube.parts.orchestrator.registry.strategies.admission.webhooks import (
     check_client,
     check_review_versions,
 )
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

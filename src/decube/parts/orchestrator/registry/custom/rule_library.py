@@ -14,8 +14,8 @@ from urllib.parse import parse_qs, quote, urlsplit
 from cel_expr_python import cel
 
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.custom.value_formats import readable_by
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

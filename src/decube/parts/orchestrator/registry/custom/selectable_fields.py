@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.registry.duplicates import with_repeats
+from decube.parts.orchestrator.validation.duplicates import with_repeats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

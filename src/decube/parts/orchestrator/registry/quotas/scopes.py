@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS
 from decube.parts.orchestrator.model.resource_lists import qos_class
-from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
+from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,13 +6,9 @@ import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data, Strategy
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    check_cidr,
-    check_form,
-    ip_fault,
-)
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_cidr, check_form, ip_fault
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -36,9 +32,9 @@ def _name_fault(text: str) -> str:
 class IPAddresses(Data):
     """An address that belongs to another object."""
 
-    check_name: Callable[[str], str] = staticmethod(_name_fault)
+    validate_name: Callable[[str], str] = staticmethod(_name_fault)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check what the address belongs to. The core group has no name."""
         parent = item["spec"].get("parentRef")
         if parent is None:
@@ -52,7 +48,7 @@ class IPAddresses(Data):
             elif name != "namespace":
                 causes.required(f"{_PARENT}.{name}")
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the address still belongs to the same object."""
         parent = item["spec"].get("parentRef")
         if parent != before["spec"].get("parentRef"):
@@ -64,7 +60,7 @@ class ServiceCIDRs(Strategy):
 
     has_generation = False
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the ranges."""
         ranges = item["spec"].get("cidrs") or []
         if not ranges:
@@ -78,7 +74,7 @@ class ServiceCIDRs(Strategy):
                 text = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and "
                 causes.invalid(_RANGES, ranges, f"{text}2001:db8::/64")
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the ranges stay. The second one can be added later."""
         ranges, old = item["spec"].get("cidrs") or [], before["spec"].get("cidrs") or []
         if len(ranges) < len(old):

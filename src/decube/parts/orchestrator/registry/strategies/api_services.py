@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -23,23 +23,23 @@ class ApiServices(Described):
     """The groups and versions of the API."""
 
     has_generation = False
-    check_name: Callable[[str], str] = staticmethod(formats.path_segment)
+    validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Use the port of HTTPS."""
         if "service" in item["spec"]:
             item["spec"]["service"].setdefault("port", 443)
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Say whether the group is served."""
         item["status"] = _status(item)
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Keep the status while it is true."""
         is_same = ("service" in item["spec"]) == ("service" in before["spec"])
         item["status"] = before.get("status", {}) if is_same else _status(item)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check that the name is that of the group and version."""
         name, spec = item["metadata"].get("name", ""), item["spec"]
         wanted = f"{spec.get('version', '')}.{spec.get('group', '')}"
@@ -48,7 +48,7 @@ class ApiServices(Described):
                 "metadata.name", name, f'must be `spec.version+"."+spec.group`: "{wanted}"'
             )
 
-    def warnings(self, item: Object) -> tuple[str, ...]:
+    def warnings_on_create(self, item: Object) -> tuple[str, ...]:
         """Say that another server gets no requests."""
         return (_NOT_PASSED_ON,) if "service" in item["spec"] else ()
 

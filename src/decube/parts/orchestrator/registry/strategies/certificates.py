@@ -6,9 +6,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.access.users import groups_of_user
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.identity.user_certificates import SIGNER, read_user_request
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described, keep
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.certificate_requests import (
+    CLIENT_SIGNER,
+    parse_client_csr,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,7 +28,7 @@ class CertificateSigningRequests(Described):
     """A request whose conditions have an URL of their own, for those who approve it."""
 
     has_generation = False
-    check_name: Callable[[str], str] = staticmethod(formats.path_segment)
+    validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
     def set_creator(self, item: Object, user: User) -> None:
         """Set who asks for the certificate. Clients cannot choose it."""
@@ -37,28 +40,28 @@ class CertificateSigningRequests(Described):
             spec["extra"] = {name: list(values) for name, values in user.extra}
         item["spec"] = spec
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Keep everything but metadata."""
-        super().prepare_update(item, before)
+        super().prepare_for_update(item, before)
         keep(item, before, "spec")
 
-    def prepare_part(self, item: Object, before: Object, part: str) -> None:
+    def prepare_for_subresource_update(self, item: Object, before: Object, part: str) -> None:
         """Change only the conditions."""
         conditions = item.get("status", {}).get("conditions")
-        super().prepare_part(item, before, part)
+        super().prepare_for_subresource_update(item, before, part)
         if conditions is not None:
             item["status"] = {**before.get("status", {}), "conditions": conditions}
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check what this server will sign itself."""
-        super().check_create(item, causes)
-        if item["spec"].get("signerName") == SIGNER:
+        super().validate_create(item, causes)
+        if item["spec"].get("signerName") == CLIENT_SIGNER:
             try:
-                read_user_request(item["spec"]["request"])
+                parse_client_csr(item["spec"]["request"])
             except Invalid as error:
                 causes.forbidden("spec.request", error.message)
 
-    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a signer does not decide, and does not replace a certificate."""
         for decision in _DECISIONS:
             if _find(item, decision) != _find(before, decision):

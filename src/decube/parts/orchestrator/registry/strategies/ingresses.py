@@ -6,9 +6,9 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described, Strategy
-from decube.parts.orchestrator.registry.strategies.core.values import (
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import (
     check_form,
     check_port,
     check_port_name,
@@ -34,7 +34,7 @@ _WILDCARD: Final = (
 class Ingresses(Described):
     """Which Services get the requests for hosts and paths."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         if "defaultBackend" in spec:
@@ -52,9 +52,9 @@ class Ingresses(Described):
         if "ingressClassName" in spec:
             check_form(spec["ingressClassName"], formats.subdomain, "spec.ingressClassName", causes)
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check also that both ways to name a class agree."""
-        self.check(item, causes)
+        self.validate(item, causes)
         old = item["metadata"].get("annotations", {}).get(OLD_INGRESS_CLASS)
         if old is not None and item["spec"].get("ingressClassName", old) != old:
             text = "must match `ingressClassName` when both are specified"
@@ -64,13 +64,13 @@ class Ingresses(Described):
 class IngressClasses(Strategy):
     """Which controller serves an Ingress."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Look for parameters outside of namespaces."""
         parameters = item["spec"].get("parameters")
         if parameters is not None and parameters.get("scope") is None:
             parameters["scope"] = "Cluster"
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the name of the controller."""
         name = item["spec"].get("controller")
         if not name:
@@ -79,7 +79,7 @@ class IngressClasses(Strategy):
             text = 'must be a domain-prefixed path (such as "acme.io/foo")'
             causes.invalid("spec.controller", name, text)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a class keeps its controller."""
         name = item["spec"].get("controller")
         if name != before["spec"].get("controller"):

@@ -6,14 +6,10 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import Strategy
-from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    PROTOCOLS,
-    check_cidr,
-    check_port,
-    check_port_name,
-)
+from decube.parts.orchestrator.validation.selectors import check_selector
+from decube.parts.orchestrator.validation.values import check_cidr, check_port, check_port_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -24,7 +20,7 @@ _DIRECTIONS: Final = {"Ingress": ("ingress", "from"), "Egress": ("egress", "to")
 class NetworkPolicies(Strategy):
     """Which connections pods may have."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the protocols, and the directions that a policy is about."""
         spec = item["spec"]
         for name, _ in _DIRECTIONS.values():
@@ -34,7 +30,7 @@ class NetworkPolicies(Strategy):
         if not spec.get("policyTypes"):
             spec["policyTypes"] = ["Ingress", *(["Egress"] if spec.get("egress") else [])]
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_selector(spec.get("podSelector"), "spec.podSelector", causes)

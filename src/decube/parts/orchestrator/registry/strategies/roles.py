@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 from decube.access.authorization.kinds import ACTIONS_MAX
 from decube.access.authorization.types import GROUP
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data
-from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
-from decube.parts.orchestrator.registry.strategies.core.values import check_form
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.selectors import check_selector
+from decube.parts.orchestrator.validation.values import check_form
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,9 +25,9 @@ _OF_RESOURCES: Final = ("apiGroups", "resources", "resourceNames")
 class Roles(Data):
     """Permissions."""
 
-    check_name: Callable[[str], str] = staticmethod(formats.path_segment)
+    validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the rules, and the selectors of a role that collects others."""
         for number, rule in enumerate(item.get("rules") or ()):
             _check_rule(rule, f"rules[{number}]", causes, is_namespaced=item["kind"] == "Role")
@@ -44,9 +44,9 @@ class Roles(Data):
 class RoleBindings(Data):
     """Who has the permissions of a role."""
 
-    check_name: Callable[[str], str] = staticmethod(formats.path_segment)
+    validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the groups of the role, and of users and groups of users."""
         if not item["roleRef"].get("apiGroup"):
             item["roleRef"] = {**item["roleRef"], "apiGroup": GROUP}
@@ -58,7 +58,7 @@ class RoleBindings(Data):
                 for one in item["subjects"]
             ]
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the role and the subjects."""
         role, is_namespaced = item["roleRef"], item["kind"] == "RoleBinding"
         if role["apiGroup"] != GROUP:
@@ -72,7 +72,7 @@ class RoleBindings(Data):
         for number, subject in enumerate(item.get("subjects") or ()):
             _check_subject(subject, f"subjects[{number}]", causes, is_namespaced=is_namespaced)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a binding keeps its role."""
         if item["roleRef"] != before["roleRef"]:
             causes.invalid("roleRef", item["roleRef"], IMMUTABLE)

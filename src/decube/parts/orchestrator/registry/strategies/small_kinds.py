@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data
-from decube.parts.orchestrator.registry.strategies.core.values import check_form, check_not_negative
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_form, check_not_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 class Leases(Data):
     """Which program leads, or that a node is alive."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the numbers."""
         spec = item["spec"]
         if (duration_s := spec.get("leaseDurationSeconds", 1)) <= 0:
@@ -28,11 +28,11 @@ class Leases(Data):
 class RuntimeClasses(Data):
     """Which runtime runs the containers of a pod."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the name of the runtime."""
         check_form(item["handler"], formats.dns_label, "handler", causes)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a class keeps its runtime."""
         if item["handler"] != before["handler"]:
             causes.invalid("handler", item["handler"], IMMUTABLE)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -24,12 +24,12 @@ _LIFECYCLES: Final = ("Persistent", "Ephemeral")
 class StorageClasses(Data):
     """The rules of StorageClasses."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Delete volumes with their claims, and make them at once."""
         for name, choices in _CHOICES.items():
             item.setdefault(name, choices[0])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the provisioner and the choices."""
         if not item["provisioner"]:
             causes.required("provisioner")
@@ -39,10 +39,10 @@ class StorageClasses(Data):
             if item[name] not in choices:
                 causes.unsupported(name, item[name], choices)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the existing volumes of a class still are what it describes."""
         before = {**before}
-        self.default(before)
+        self.set_defaults(before)
         for name in ("parameters", "provisioner", "reclaimPolicy"):
             if item.get(name) != before.get(name):
                 causes.forbidden(name, f"updates to {name} are forbidden.")
@@ -53,7 +53,7 @@ class StorageClasses(Data):
 class CsiDrivers(Data):
     """What a CSI driver needs from the cluster."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Attach persistent volumes, and nothing else."""
         spec = item["spec"]
         spec.setdefault("attachRequired", True)
@@ -62,7 +62,7 @@ class CsiDrivers(Data):
         for name in ("podInfoOnMount", "requiresRepublish", "seLinuxMount", "storageCapacity"):
             spec.setdefault(name, False)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the choices."""
         spec = item["spec"]
         if spec["fsGroupPolicy"] not in _GROUP_POLICIES:

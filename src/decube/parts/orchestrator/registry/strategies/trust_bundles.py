@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from cryptography import x509
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.duplicates import with_repeats
 from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.duplicates import with_repeats
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,9 +22,9 @@ _OMITTED: Final = "<value omitted>"
 class ClusterTrustBundles(Data):
     """A bundle of a signer has the name `SIGNER:NAME`, with colons for the slashes in SIGNER."""
 
-    check_name: Callable[[str], str] = staticmethod(formats.path_segment)
+    validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the name."""
         name, signer = item["metadata"].get("name", ""), item["spec"].get("signerName", "")
         start = f"{signer.replace('/', ':')}:" if signer else ""
@@ -37,13 +37,13 @@ class ClusterTrustBundles(Data):
         if name and fault:
             causes.invalid("metadata.name", name, fault)
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check the certificates too."""
-        super().check_create(item, causes)
+        super().validate_create(item, causes)
         if fault := _fault(item["spec"].get("trustBundle", "")):
             causes.invalid("spec.trustBundle", _OMITTED, fault)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check new certificates. Stored ones stay valid."""
         signer = item["spec"].get("signerName", "")
         if signer != before["spec"].get("signerName", ""):

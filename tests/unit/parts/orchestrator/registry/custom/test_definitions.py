@@ -37,9 +37,9 @@ def faults(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401 - any JSON
         "status": {},
     }
     causes = FieldErrors()
-    RULES.default(item)
-    RULES.prepare_create(item)
-    RULES.check_create(item, causes)
+    RULES.set_defaults(item)
+    RULES.prepare_for_create(item)
+    RULES.validate_create(item, causes)
     root = "spec.versions[0].schema.openAPIV3Schema.properties"
     return [str(cause).replace(root, "") for cause in causes]
 

@@ -63,9 +63,9 @@ def faults(spec: Any, before: Any = None) -> list[str]:  # noqa: ANN401 - any JS
     causes = FieldErrors()
     item, _ = read(spec)
     if before is None:
-        WIDGETS.rules.check_create(item, causes)
+        WIDGETS.rules.validate_create(item, causes)
     else:
-        WIDGETS.rules.check_update(item, {"metadata": {}, "spec": before}, causes)
+        WIDGETS.rules.validate_update(item, {"metadata": {}, "spec": before}, causes)
     return [str(cause) for cause in causes]
 
 
@@ -179,7 +179,7 @@ def test_what_was_wrong_before_can_stay() -> None:
 def test_a_pattern_cannot_keep_the_server_busy() -> None:
     text = msgspec.json.encode({"type": "object", "properties": {"a": {"pattern": "(a|a)*$"}}})
     kind, causes = CustomType("a.b.c", msgspec.Raw(text)), FieldErrors()
-    kind.rules.check_create({"metadata": {}, "a": "a" * 100_000 + "!"}, causes)
+    kind.rules.validate_create({"metadata": {}, "a": "a" * 100_000 + "!"}, causes)
     assert not causes
 
 

@@ -25,9 +25,9 @@ def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
     item = read(sent, type_of("v1", kind), Unknown())
     item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
     rules, causes = CORE_RULES[NAMES.get(kind, f"{kind.lower()}s")], FieldErrors()
-    rules.default(item)
-    rules.prepare_create(item)
-    rules.check_create(item, causes)
+    rules.set_defaults(item)
+    rules.prepare_for_create(item)
+    rules.validate_create(item, causes)
     return item, [cause.field for cause in causes]
 
 
@@ -36,9 +36,9 @@ def changed(kind: str, before: dict[str, Any], **spec: object) -> tuple[dict[str
     item, causes = deepcopy(before), FieldErrors()
     item["spec"] |= spec
     rules = CORE_RULES[f"{kind.lower()}s"]
-    rules.default(item)
-    rules.prepare_update(item, before)
-    rules.check_update(item, before, causes)
+    rules.set_defaults(item)
+    rules.prepare_for_update(item, before)
+    rules.validate_update(item, before, causes)
     return item, [cause.field for cause in causes]
 
 
@@ -60,9 +60,9 @@ def test_a_namespace_has_its_name_as_a_label() -> None:
 def test_only_finalize_changes_the_finalizers_of_a_namespace() -> None:
     before, _ = made("Namespace")
     rules, item = CORE_RULES["namespaces"], {**deepcopy(before), "spec": {}}
-    rules.prepare_part(item, before, "finalize")
+    rules.prepare_for_subresource_update(item, before, "finalize")
     assert item["spec"] == {}
-    rules.prepare_update(item, before)
+    rules.prepare_for_update(item, before)
     assert item["spec"] == before["spec"]
 
 
@@ -72,8 +72,8 @@ def test_a_service_keeps_the_addresses_that_were_reserved() -> None:
     before["spec"]["ports"][0]["nodePort"] = 30080
     sent = {name: value for name, value in before["spec"].items() if "cluster" not in name}
     item = {**before, "spec": {**sent, "ports": [{"port": 80, "targetPort": 8080}]}}
-    CORE_RULES["services"].default(item)
-    CORE_RULES["services"].prepare_update(item, before)
+    CORE_RULES["services"].set_defaults(item)
+    CORE_RULES["services"].prepare_for_update(item, before)
     assert item["spec"]["clusterIPs"] == ["10.96.0.5"]
     assert item["spec"]["ports"][0]["nodePort"] == 30080
     _, faults = changed("Service", before, clusterIP="10.96.0.6", clusterIPs=["10.96.0.6"])

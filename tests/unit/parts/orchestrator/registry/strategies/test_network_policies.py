@@ -26,7 +26,7 @@ def port(**fields: object) -> dict[str, Any]:
 def test_directions_and_protocols_have_defaults() -> None:
     """Both were missing, so other programs took such a policy for one without any effect."""
     item: dict[str, Any] = {"spec": {"podSelector": {}, "egress": [port(port=53)]}}
-    POLICIES.default(item)
+    POLICIES.set_defaults(item)
     assert item["spec"]["policyTypes"] == ["Ingress", "Egress"]
     assert item["spec"]["egress"][0]["ports"] == [{"port": 53, "protocol": "TCP"}]
 
@@ -86,6 +86,6 @@ def test_directions_and_protocols_have_defaults() -> None:
 def test_rules_are_checked(rule: dict[str, Any], faults: dict[str, str]) -> None:
     """Anything was accepted."""
     causes = FieldErrors()
-    POLICIES.check({"spec": {"podSelector": {}, "ingress": [rule]}}, causes)
+    POLICIES.validate({"spec": {"podSelector": {}, "ingress": [rule]}}, causes)
     expected = {f"spec.ingress[0].{field}": text for field, text in faults.items()}
     assert {cause.field: cause.message for cause in causes} == expected

@@ -9,12 +9,9 @@ import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
-from decube.parts.orchestrator.registry.strategies.core.images import pull_policy
-from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
-    check_template,
-    default_pod_spec,
-)
 from decube.parts.orchestrator.registry.strategies.core.pods import Pods
+from decube.parts.orchestrator.validation.images import pull_policy
+from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
 
 PODS = Pods()
 
@@ -24,22 +21,22 @@ def pod(**spec: object) -> dict[str, Any]:
     sent = {"spec": {"containers": [{"name": "main", "image": "nginx"}], **spec}}
     item = read(sent, "core/v1.Pod", Unknown())
     item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
-    PODS.default(item)
-    PODS.prepare_create(item)
+    PODS.set_defaults(item)
+    PODS.prepare_for_create(item)
     return item
 
 
 def causes_of_change(before: dict[str, Any], **spec: object) -> list[str]:
     item, causes = deepcopy(before), FieldErrors()
     item["spec"] |= spec
-    PODS.prepare_update(item, before)
-    PODS.check_update(item, before, causes)
+    PODS.prepare_for_update(item, before)
+    PODS.validate_update(item, before, causes)
     return [cause.field for cause in causes]
 
 
 def test_a_small_pod_is_valid_with_its_defaults() -> None:
     item, causes = pod(), FieldErrors()
-    PODS.check_create(item, causes)
+    PODS.validate_create(item, causes)
     assert causes == []
     assert item["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
     assert item["spec"]["containers"][0]["imagePullPolicy"] == "Always"

@@ -28,16 +28,16 @@ REQUESTS = strategy_of(kind_of("certificates.k8s.io/v1", "CertificateSigningRequ
 )
 def test_an_address_is_its_name(name: str, fault: str) -> None:
     """Names of IPv6 addresses were refused, because they have colons."""
-    assert ADDRESSES.check_name(name) == fault
+    assert ADDRESSES.validate_name(name) == fault
 
 
 def test_an_address_belongs_to_one_object() -> None:
     causes = FieldErrors()
-    ADDRESSES.check_create({"spec": {}}, causes)
+    ADDRESSES.validate_create({"spec": {}}, causes)
     item = {"spec": {"parentRef": {"resource": "services", "name": "a"}}}
     other = {"spec": {"parentRef": {"resource": "services", "name": "b"}}}
-    ADDRESSES.check_update(item, item, causes)
-    ADDRESSES.check_update(item, other, causes)
+    ADDRESSES.validate_update(item, item, causes)
+    ADDRESSES.validate_update(item, other, causes)
     assert [cause.field for cause in causes] == ["spec.parentRef", "spec.parentRef"]
 
 
@@ -52,7 +52,7 @@ def test_an_address_belongs_to_one_object() -> None:
 )
 def test_a_range_is_valid(ranges: list[str], fields: list[str]) -> None:
     causes = FieldErrors()
-    RANGES.check_create({"spec": {"cidrs": ranges}}, causes)
+    RANGES.validate_create({"spec": {"cidrs": ranges}}, causes)
     assert [cause.field for cause in causes] == fields
 
 
@@ -73,18 +73,18 @@ def test_a_request_for_a_certificate_names_its_creator() -> None:
     assert item["spec"] == {"request": "", "username": "mia", "groups": groups}
     changed = deepcopy(item)
     changed["spec"]["username"] = "admin"
-    REQUESTS.prepare_update(changed, item)
+    REQUESTS.prepare_for_update(changed, item)
     assert changed["spec"]["username"] == "mia"
 
 
 def test_only_the_url_for_approvals_approves() -> None:
     """A client that could only write the status could approve its own request."""
     causes = FieldErrors()
-    REQUESTS.check_status(request("Approved"), request(), causes)
-    REQUESTS.check_status(request("Failed", certificate="YQ=="), request(), causes)
+    REQUESTS.validate_status_update(request("Approved"), request(), causes)
+    REQUESTS.validate_status_update(request("Failed", certificate="YQ=="), request(), causes)
     assert [cause.field for cause in causes] == ["status.conditions"]
     item = request("Approved")
-    REQUESTS.prepare_part(item, request(), "approval")
+    REQUESTS.prepare_for_subresource_update(item, request(), "approval")
     assert item["status"]["conditions"] == request("Approved")["status"]["conditions"]
 
 
@@ -93,20 +93,20 @@ def test_metadata_can_change_with_the_status(kind: str) -> None:
     """Annotations in a change of the status were ignored for these kinds."""
     rules = strategy_of(kind_of("flowcontrol.apiserver.k8s.io/v1", kind))
     item = {"metadata": {"name": "a", "annotations": {"b": "c"}}, "spec": {}, "status": {}}
-    rules.prepare_status(item, {"metadata": {"name": "a"}, "spec": {}})
+    rules.prepare_for_status_update(item, {"metadata": {"name": "a"}, "spec": {}})
     assert item["metadata"] == {"name": "a", "annotations": {"b": "c"}}
 
 
 def test_the_name_of_a_role_can_have_colons() -> None:
     """Charts could not create their roles for system components."""
     rules = strategy_of(kind_of("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))
-    assert rules.check_name("metrics-server:system:auth-delegator") == ""
+    assert rules.validate_name("metrics-server:system:auth-delegator") == ""
     item = {"roleRef": {"name": "view"}, "subjects": [{"kind": "User", "name": "mia"}]}
-    rules.default(item)
+    rules.set_defaults(item)
     assert item == {
         "roleRef": {"name": "view", "apiGroup": "rbac.authorization.k8s.io"},
         "subjects": [{"kind": "User", "name": "mia", "apiGroup": "rbac.authorization.k8s.io"}],
     }
     causes = FieldErrors()
-    rules.check_change({**item, "roleRef": {"name": "admin"}}, item, causes)
+    rules.validate_transition({**item, "roleRef": {"name": "admin"}}, item, causes)
     assert [cause.field for cause in causes] == ["roleRef"]

@@ -36,8 +36,8 @@ def bundle(name: str, signer: str = "", text: str = ROOT) -> dict[str, Any]:
 def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, fault: str) -> None:
     """Bundles of signers were refused, because their names have colons."""
     causes = FieldErrors()
-    assert RULES.check_name(name) == ""
-    RULES.check_create(bundle(name, signer), causes)
+    assert RULES.validate_name(name) == ""
+    RULES.validate_create(bundle(name, signer), causes)
     assert [fault in str(cause) for cause in causes] == [True] * bool(fault)
 
 
@@ -52,14 +52,14 @@ def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, fault: 
 )
 def test_a_bundle_has_authorities(text: str, fault: str) -> None:
     causes = FieldErrors()
-    RULES.check_create(bundle("a", text=text), causes)
-    RULES.check_update(bundle("a", text=text), bundle("a"), causes)
+    RULES.validate_create(bundle("a", text=text), causes)
+    RULES.validate_update(bundle("a", text=text), bundle("a"), causes)
     assert [fault in str(cause) for cause in causes] == [True, True]
 
 
 def test_a_bundle_keeps_its_signer() -> None:
     causes = FieldErrors()
-    RULES.check_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a/b", ""), causes)
+    RULES.validate_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a/b", ""), causes)
     assert not causes
-    RULES.check_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a:b"), causes)
+    RULES.validate_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a:b"), causes)
     assert [cause.field for cause in causes] == ["spec.signerName"]

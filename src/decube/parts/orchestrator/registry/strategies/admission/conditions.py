@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.formats import qualified_name
+from decube.parts.orchestrator.validation.formats import qualified_name
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -24,11 +24,11 @@ _FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "json
 class MutatingPolicies(Strategy):
     """Changes of objects in CEL."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         default_policy(item["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check all but the expressions."""
         spec = item["spec"]
         check_policy(spec, causes)
@@ -47,11 +47,11 @@ class MutatingPolicies(Strategy):
 class MutatingBindings(Strategy):
     """For which requests a policy is used."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         default_binding(item["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         check_binding(item["spec"], causes)
         _check_operations(item["spec"].get("matchResources"), "spec.matchResources", causes)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.duplicates import with_repeats
-from decube.parts.orchestrator.registry.formats import qualified_name
 from decube.parts.orchestrator.registry.strategies.admission.policy_parts import (
     check_binding,
     check_policy,
@@ -13,6 +11,8 @@ from decube.parts.orchestrator.registry.strategies.admission.policy_parts import
     default_policy,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
+from decube.parts.orchestrator.validation.duplicates import with_repeats
+from decube.parts.orchestrator.validation.formats import qualified_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -25,11 +25,11 @@ _REASONS: Final = frozenset({"Forbidden", "Invalid", "RequestEntityTooLarge"})
 class ValidatingPolicies(Strategy):
     """Rules in CEL for requests."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         default_policy(item["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check all but the expressions."""
         spec = item["spec"]
         check_policy(spec, causes)
@@ -45,11 +45,11 @@ class ValidatingPolicies(Strategy):
 class Bindings(Strategy):
     """For which requests a policy is used, and what follows."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         default_binding(item["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_binding(spec, causes)

@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.formats import subdomain
 from decube.parts.orchestrator.registry.strategies.admission.choices import (
     check_choice,
     check_rule,
     default_choice,
 )
 from decube.parts.orchestrator.registry.strategies.admission.conditions import check_conditions
-from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
-from decube.parts.orchestrator.registry.strategies.core.values import check_choice as check_value
-from decube.parts.orchestrator.registry.strategies.core.values import check_name
+from decube.parts.orchestrator.validation.formats import subdomain
+from decube.parts.orchestrator.validation.selectors import check_selector
+from decube.parts.orchestrator.validation.values import check_choice as check_value
+from decube.parts.orchestrator.validation.values import check_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.duplicates import with_repeats
 from decube.parts.orchestrator.registry.strategies.admission.choices import (
     check_choice,
     check_rule,
@@ -14,7 +12,9 @@ from decube.parts.orchestrator.registry.strategies.admission.choices import (
 )
 from decube.parts.orchestrator.registry.strategies.admission.conditions import check_conditions
 from decube.parts.orchestrator.registry.strategies.base import Strategy
-from decube.parts.orchestrator.registry.strategies.core.values import check_port
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.duplicates import with_repeats
+from decube.parts.orchestrator.validation.values import check_port
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -35,7 +35,7 @@ class WebhookConfigurations(Strategy):
     def __init__(self, *, is_mutating: bool) -> None:
         self._is_mutating = is_mutating
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults of each webhook."""
         for hook in item.get("webhooks") or ():
             hook.setdefault("failurePolicy", "Fail")
@@ -46,7 +46,7 @@ class WebhookConfigurations(Strategy):
             if service := hook["clientConfig"].get("service"):
                 service.setdefault("port", 443)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check each webhook."""
         names = set()
         for number, hook in enumerate(item.get("webhooks") or ()):

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 class ServiceAccounts(Data):
     """The rules of ServiceAccounts, which refer to Secrets by their names only."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Remove everything else from the references."""
         if "secrets" in item:
             item["secrets"] = [

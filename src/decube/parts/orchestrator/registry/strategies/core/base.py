@@ -15,7 +15,7 @@ class CoreRules(Strategy):
 
     has_generation = False
 
-    def prepare_status(self, item: Object, before: Object) -> None:
+    def prepare_for_status_update(self, item: Object, before: Object) -> None:
         """Keep the spec."""
         keep(item, before, "spec")
         keep(item["metadata"], before["metadata"], "ownerReferences")

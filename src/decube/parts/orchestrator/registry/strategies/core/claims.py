@@ -7,20 +7,13 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described, keep
-from decube.parts.orchestrator.registry.strategies.core.requirements import round_amounts
-from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
-from decube.parts.orchestrator.registry.strategies.core.values import check_form
+from decube.parts.orchestrator.validation.claims import check_claim_spec, default_claim_spec
+from decube.parts.orchestrator.validation.resources import round_amounts
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
-
-ACCESS_MODES: Final = frozenset(
-    {"ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"}
-)
-VOLUME_MODES: Final = frozenset({"Block", "Filesystem"})
 # What the older field for the source of data can name.
 _OLD_SOURCES: Final = (
     ("", "PersistentVolumeClaim"),
@@ -28,63 +21,12 @@ _OLD_SOURCES: Final = (
 )
 
 
-def default_claim_spec(spec: Object) -> None:
-    """Set the defaults of a claim, also of one in a template."""
-    spec.setdefault("volumeMode", "Filesystem")
-    for name in ("limits", "requests"):
-        round_amounts(spec.get("resources", {}).get(name))
-
-
-def check_access_modes(modes: list[str], field: str, causes: FieldErrors) -> None:
-    """Check how nodes can use a volume."""
-    for mode in modes:
-        if mode not in ACCESS_MODES:
-            causes.unsupported(field, mode, ACCESS_MODES)
-    if "ReadWriteOncePod" in modes and len(ACCESS_MODES.intersection(modes)) > 1:
-        causes.forbidden(field, "may not use ReadWriteOncePod with other access modes")
-
-
-def check_claim_spec(spec: Object, at: str, causes: FieldErrors) -> None:
-    """Check a claim, also one in a template."""
-    modes = spec.get("accessModes", [])
-    if not modes:
-        causes.required(f"{at}.accessModes", "at least 1 access mode is required")
-    check_selector(spec.get("selector"), f"{at}.selector", causes)
-    check_access_modes(modes, f"{at}.accessModes", causes)
-    size, field = spec["resources"].get("requests", {}).get("storage"), f"{at}.resources[storage]"
-    if size is None:
-        causes.required(field)
-    elif parse_quantity(size).nano <= 0:
-        causes.invalid(field, size, "must be greater than zero")
-    if name := spec.get("storageClassName"):
-        check_form(name, formats.subdomain, f"{at}.storageClassName", causes)
-    if spec["volumeMode"] not in VOLUME_MODES:
-        causes.unsupported(f"{at}.volumeMode", spec["volumeMode"], VOLUME_MODES)
-    for name in ("dataSource", "dataSourceRef"):
-        if name in spec:
-            _check_data_source(spec[name], f"{at}.{name}", causes)
-    source, reference = spec.get("dataSource"), spec.get("dataSourceRef", {})
-    if source and source != {name: reference.get(name) for name in source}:
-        causes.invalid(at, source, "must match dataSourceRef")
-
-
-def _check_data_source(source: Object, at: str, causes: FieldErrors) -> None:
-    for name in ("name", "kind"):
-        if not source[name]:
-            causes.required(f"{at}.{name}")
-    if group := source.get("apiGroup"):
-        check_form(group, formats.subdomain, f"{at}.apiGroup", causes)
-    elif source["kind"] != "PersistentVolumeClaim":
-        text = "must be 'PersistentVolumeClaim' when referencing the default apiGroup"
-        causes.invalid(at, source["kind"], text)
-
-
 class PersistentVolumeClaims(Described):
     """The rules of PersistentVolumeClaims."""
 
     has_generation = False
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         default_claim_spec(item["spec"])
         status = item["status"]
@@ -92,21 +34,21 @@ class PersistentVolumeClaims(Described):
         for name in ("capacity", "allocatedResources"):
             round_amounts(status.get(name))
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Begin without a volume."""
         item["status"] = {"phase": "Pending"}
         _complete_data_source(item["spec"], {})
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Keep the status."""
         keep(item, before, "status")
         _complete_data_source(item["spec"], before["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check a claim."""
         check_claim_spec(item["spec"], "spec", causes)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that only the size of a bound claim changes, and grows."""
         now, old = dict(item["spec"]), dict(before["spec"])
         if not old.get("volumeName"):

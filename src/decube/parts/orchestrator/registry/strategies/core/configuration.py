@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.json_documents import decode_json
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -29,7 +29,7 @@ _KEYS: Final = {
 class ConfigMaps(Data):
     """The rules of ConfigMaps."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the keys and the size."""
         texts, files = item.get("data", {}), item.get("binaryData", {})
         _check_keys(texts, "data", causes)
@@ -39,7 +39,7 @@ class ConfigMaps(Data):
         if sum(len(text.encode()) for text in texts.values()) + _size(files) > _BYTES_MAX:
             causes.too_long("", _BYTES_MAX)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a fixed ConfigMap stays."""
         _check_fixed(item, before, ("data", "binaryData"), causes)
 
@@ -47,14 +47,14 @@ class ConfigMaps(Data):
 class Secrets(Data):
     """The rules of Secrets."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Add the plain texts to the data."""
         item.setdefault("type", "Opaque")
         if texts := item.pop("stringData", None):
             encoded = {key: base64.b64encode(text.encode()).decode() for key, text in texts.items()}
             item["data"] = {**item.get("data", {}), **encoded}
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the keys, also those that the type needs."""
         data, kind = item.get("data", {}), item["type"]
         _check_keys(data, "data", causes)
@@ -73,7 +73,7 @@ class Secrets(Data):
         ):
             causes.required(f"metadata.annotations[{_ACCOUNT}]")
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the type stays, and all data of a fixed Secret."""
         if item["type"] != before["type"]:
             causes.invalid("type", item["type"], IMMUTABLE)

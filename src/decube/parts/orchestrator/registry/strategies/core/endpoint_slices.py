@@ -6,16 +6,12 @@ import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.metadata import check_labels
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.endpoints import check_endpoint_ip
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    PROTOCOLS,
-    check_choice,
-    check_form,
-    check_ip,
-)
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.metadata import check_labels
+from decube.parts.orchestrator.validation.values import check_choice, check_form, check_ip
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -31,18 +27,18 @@ _PORTS_MAX: Final = 20_000
 class EndpointSlices(Strategy):
     """The rules of EndpointSlices."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         for port in item["ports"] or ():
             port.setdefault("name", "")
             port.setdefault("protocol", "TCP")
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the addresses and ports."""
         _check_ports(item, causes)
         _check_endpoints(item, causes)
 
-    def check_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check what has changed, and that the kind of the addresses stays."""
         _check_ports(item, causes)
         if item["endpoints"] != before["endpoints"]:

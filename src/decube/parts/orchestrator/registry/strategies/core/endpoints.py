@@ -5,10 +5,10 @@ from __future__ import annotations
 import ipaddress
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry import formats
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import Data
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    PROTOCOLS,
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import (
     check_choice,
     check_form,
     check_ip,
@@ -26,13 +26,13 @@ _MULTICAST: Final = (ipaddress.ip_network("224.0.0.0/24"), ipaddress.ip_network(
 class Endpoints(Data):
     """The rules of Endpoints."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         for subset in item.get("subsets", ()):
             for port in subset.get("ports", ()):
                 port.setdefault("protocol", "TCP")
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the addresses and ports."""
         for number, subset in enumerate(item.get("subsets", ())):
             field = f"subsets[{number}]"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.event_versions import NEWER_NAMES, stored_event
 from decube.parts.orchestrator.registry.strategies.base import Data
-from decube.parts.orchestrator.registry.strategies.core.values import check_form
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_form
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -26,7 +26,7 @@ _OF_CLUSTER: Final = ("default", "kube-system")
 class Events(Data):
     """The rules of events. Those with an `eventTime` come from newer programs."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check an event."""
         namespace = item["metadata"].get("namespace", "")
         about = item["involvedObject"].get("namespace", "")
@@ -52,13 +52,13 @@ class Events(Data):
 class NewerEvents(Events):
     """The rules of `events.k8s.io/v1`, which cannot set the fields of the old form."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check an event. Causes name the fields of the old form, as in Kubernetes."""
-        super().check(stored_event(item), causes)
+        super().validate(stored_event(item), causes)
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new event."""
-        self.check(item, causes)
+        self.validate(item, causes)
         _check_series(item, causes)
         if not item.get("eventTime"):
             causes.required("eventTime")
@@ -68,7 +68,7 @@ class NewerEvents(Events):
             if item.get(NEWER_NAMES[name]):
                 causes.invalid(name, "", "needs to be unset")
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that only the series has changed."""
         if item.get("series") != before.get("series"):
             _check_series(item, causes)

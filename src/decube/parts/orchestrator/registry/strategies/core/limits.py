@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Data
-from decube.parts.orchestrator.registry.strategies.core.requirements import (
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.resources import (
     check_container_resource,
     check_resource_name,
     round_amounts,
@@ -40,7 +40,7 @@ _ORDER: Final = (
 class LimitRanges(Data):
     """The rules of LimitRanges."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Complete the defaults of containers from the other amounts."""
         for limit in item["spec"]["limits"] or ():
             if limit["type"] == "Container":
@@ -52,7 +52,7 @@ class LimitRanges(Data):
             for name in _AMOUNTS:
                 round_amounts(limit.get(name))
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check all limits."""
         types: set[str] = set()
         for number, limit in enumerate(item["spec"]["limits"] or ()):

@@ -24,11 +24,11 @@ _POLICIES: Final = frozenset({"Never", "PreemptLowerPriority"})
 class PriorityClasses(Strategy):
     """The rules of PriorityClasses."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Let pods of the class preempt others."""
         item.setdefault("preemptionPolicy", "PreemptLowerPriority")
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check that no other class is above those of the system."""
         name, value = item["metadata"].get("name", ""), item["value"]
         if name.startswith(_RESERVED):
@@ -41,7 +41,7 @@ class PriorityClasses(Strategy):
         if item["preemptionPolicy"] not in _POLICIES:
             causes.unsupported("preemptionPolicy", item["preemptionPolicy"], _POLICIES)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that the priority stays."""
         if item["value"] != before["value"]:
             causes.forbidden("value", "may not be changed in an update.")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
-from decube.parts.orchestrator.registry.strategies.core.requirements import (
+from decube.parts.orchestrator.validation.resources import (
     OF_QUOTAS,
     check_amount,
     check_resource_name,
@@ -38,12 +38,12 @@ _WITH_VALUES: Final = ("PriorityClass", "VolumeAttributesClass")
 class ResourceQuotas(CoreRules):
     """The rules of ResourceQuotas."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Round the amounts."""
         for amounts in (item["spec"].get("hard"), *item["status"].values()):
             round_amounts(amounts)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check a quota."""
         spec = item["spec"]
         hard = spec.get("hard", {})
@@ -61,12 +61,12 @@ class ResourceQuotas(CoreRules):
                 _check_scope(condition["scopeName"], hard, field, spec["scopeSelector"], causes)
             _check_condition(condition, field, causes)
 
-    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
+    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
         """Check what is used."""
         for name in ("hard", "used"):
             _check_amounts(item["status"].get(name, {}), f"status.{name}", causes)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a quota counts the same pods."""
         now, old = (one["spec"].get("scopes", []) for one in (item, before))
         if set(now) != set(old):

@@ -6,11 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.registry.strategies.base import Data
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
-from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
-    check_template,
-    default_pod_spec,
-)
-from decube.parts.orchestrator.registry.strategies.core.values import check_not_negative
+from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
+from decube.parts.orchestrator.validation.values import check_not_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -25,11 +22,11 @@ class PodTemplates(Data):
 
     has_generation = True
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults of the pod."""
         default_pod_spec(item["template"]["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the template."""
         check_template(item["template"], "template", causes)
 
@@ -39,7 +36,7 @@ class ReplicationControllers(CoreRules):
 
     has_generation = True
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Select the pods of the template."""
         spec = item["spec"]
         spec["replicas"] = 1 if spec.get("replicas") is None else spec["replicas"]
@@ -49,7 +46,7 @@ class ReplicationControllers(CoreRules):
                 item["metadata"]["labels"] = item["metadata"].get("labels") or dict(labels)
             default_pod_spec(template["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check a controller."""
         spec, field = item["spec"], "spec.template"
         template, selector = spec.get("template"), spec.get("selector", {})
@@ -66,7 +63,7 @@ class ReplicationControllers(CoreRules):
         check_template(template, field, causes)
         _check_running(template["spec"], f"{field}.spec", causes)
 
-    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
+    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
         """Check that no part of the pods is greater than their number."""
         status = item["status"]
         check_not_negative(status, ("replicas", *_PARTS), "status", causes)

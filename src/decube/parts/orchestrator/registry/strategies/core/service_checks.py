@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.duplicates import with_repeats
-from decube.parts.orchestrator.registry.metadata import check_labels
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.core.endpoints import check_endpoint_ip
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    PROTOCOLS,
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.duplicates import with_repeats
+from decube.parts.orchestrator.validation.metadata import check_labels
+from decube.parts.orchestrator.validation.values import (
     check_choice,
     check_cidr,
     check_form,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import keep
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
 from decube.parts.orchestrator.registry.strategies.core.service_checks import (
@@ -12,7 +11,8 @@ from decube.parts.orchestrator.registry.strategies.core.service_checks import (
     check_service_change,
     is_external,
 )
-from decube.parts.orchestrator.registry.strategies.core.values import check_ip
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_ip
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -25,9 +25,9 @@ _WITH_NODE_PORTS: Final = ("NodePort", "LoadBalancer")
 class Services(CoreRules):
     """The rules of Services."""
 
-    check_name = staticmethod(formats.dns_label)
+    validate_name = staticmethod(formats.dns_label)
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         spec = item["spec"]
         kind = spec.setdefault("type", "ClusterIP")
@@ -49,12 +49,12 @@ class Services(CoreRules):
                 if ingress.get("ip"):
                     ingress.setdefault("ipMode", "VIP")
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Begin without a load balancer, and choose the kinds of addresses."""
         item["status"] = {"loadBalancer": {}}
         _complete_addresses(item["spec"])
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Keep what was reserved, and remove what another type does not have."""
         keep(item, before, "status")
         now, old = item["spec"], before["spec"]
@@ -69,11 +69,11 @@ class Services(CoreRules):
             item["status"] = {"loadBalancer": {}}
         _complete_addresses(now)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check a Service."""
         check_service(item, causes)
 
-    def check_status(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check the addresses of the load balancer."""
         ingresses = item["status"]["loadBalancer"].get("ingress", ())
         if ingresses and before["spec"]["type"] != "LoadBalancer":
@@ -84,7 +84,7 @@ class Services(CoreRules):
             if ingress.get("ip"):
                 check_ip(ingress["ip"], f"status.loadBalancer.ingress[{number}].ip", causes)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that addresses stay."""
         check_service_change(item["spec"], before["spec"], causes)
 

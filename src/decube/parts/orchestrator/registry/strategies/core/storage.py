@@ -6,16 +6,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.core.affinity import check_node_selector
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
-from decube.parts.orchestrator.registry.strategies.core.claims import (
-    VOLUME_MODES,
-    check_access_modes,
-)
-from decube.parts.orchestrator.registry.strategies.core.requirements import round_amounts
-from decube.parts.orchestrator.registry.strategies.core.values import check_form, check_no_way_up
-from decube.parts.orchestrator.registry.strategies.core.volume_sources import (
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.claims import VOLUME_MODES, check_access_modes
+from decube.parts.orchestrator.validation.resources import round_amounts
+from decube.parts.orchestrator.validation.scheduling import check_node_selector
+from decube.parts.orchestrator.validation.values import check_form, check_no_way_up
+from decube.parts.orchestrator.validation.volume_sources import (
     check_driver,
     check_source,
     default_source,
@@ -40,7 +37,7 @@ _SOURCES: Final = tuple(_ORDER.split())
 class PersistentVolumes(CoreRules):
     """The rules of PersistentVolumes."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         spec = item["spec"]
         spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
@@ -49,19 +46,19 @@ class PersistentVolumes(CoreRules):
         round_amounts(spec.get("capacity"))
         item["status"].setdefault("phase", "Pending")
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Begin without a claim."""
         now = item["metadata"]["creationTimestamp"]
         item["status"] = {"phase": "Pending", "lastPhaseTransitionTime": now}
 
-    def prepare_status(self, item: Object, before: Object) -> None:
+    def prepare_for_status_update(self, item: Object, before: Object) -> None:
         """Keep the spec, and the time of the phase until that changes."""
-        super().prepare_status(item, before)
+        super().prepare_for_status_update(item, before)
         now, old = item["status"], before["status"]
         if now.get("phase") == old.get("phase") and "lastPhaseTransitionTime" in old:
             now.setdefault("lastPhaseTransitionTime", old["lastPhaseTransitionTime"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check a volume."""
         spec = item["spec"]
         if not spec.get("accessModes"):
@@ -86,7 +83,7 @@ class PersistentVolumes(CoreRules):
         if spec["volumeMode"] not in VOLUME_MODES:
             causes.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that a volume stays what it is."""
         now, old = item["spec"], before["spec"]
         if any(now.get(name) != old.get(name) for name in _SOURCES):

@@ -6,9 +6,9 @@ import copy
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described
-from decube.parts.orchestrator.registry.strategies.core.values import check_name
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -47,7 +47,7 @@ class Autoscalers(Described):
 
     has_generation = False
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         spec = item["spec"]
         spec.setdefault("minReplicas", 1)
@@ -60,7 +60,7 @@ class Autoscalers(Described):
                 found = spec["behavior"].get(name, {})
                 spec["behavior"][name] = {**copy.deepcopy(rules), **found}
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         least, most = spec["minReplicas"], spec.get("maxReplicas", 0)

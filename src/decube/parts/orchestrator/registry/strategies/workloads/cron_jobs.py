@@ -7,16 +7,13 @@ from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
 from decube.parts.orchestrator.registry.strategies.base import Described
-from decube.parts.orchestrator.registry.strategies.core.pod_specs import default_pod_spec
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    check_choice,
-    check_not_negative,
-)
 from decube.parts.orchestrator.registry.strategies.workloads.jobs import (
     check_job_spec,
     default_job_spec,
 )
 from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
+from decube.parts.orchestrator.validation.pod_specs import default_pod_spec
+from decube.parts.orchestrator.validation.values import check_choice, check_not_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -29,7 +26,7 @@ _POLICIES: Final = ("Allow", "Forbid", "Replace")
 class CronJobs(Described):
     """Jobs at certain times."""
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults. Those of the Job follow when it is created."""
         spec = item["spec"]
         if not spec.get("concurrencyPolicy"):
@@ -39,7 +36,7 @@ class CronJobs(Described):
         spec.setdefault("failedJobsHistoryLimit", 1)
         default_pod_spec(spec["jobTemplate"]["spec"]["template"]["spec"])
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         _check_schedule(spec.get("schedule", ""), causes)
@@ -58,9 +55,9 @@ class CronJobs(Described):
         limits = ("successfulJobsHistoryLimit", "failedJobsHistoryLimit")
         check_not_negative(spec, limits, "spec", causes)
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check also that the names of the Jobs will be valid."""
-        self.check(item, causes)
+        self.validate(item, causes)
         name = item["metadata"].get("name", "")
         if len(name) > _NAME_MAX:
             causes.invalid("metadata.name", name, f"must be no more than {_NAME_MAX} characters")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 from decube.parts.orchestrator.registry.strategies.base import Data
-from decube.parts.orchestrator.registry.strategies.core.values import check_not_negative
 from decube.parts.orchestrator.registry.strategies.workloads.portions import (
     amount,
     check_not_above_all,
@@ -18,12 +18,11 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
     check_selection,
     shown_strategy,
 )
+from decube.parts.orchestrator.validation.values import check_not_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
-
-GENERATION: Final = "deprecated.daemonset.template.generation"
 _ROLLING: Final = "RollingUpdate"
 _TYPES: Final = (_ROLLING, "OnDelete")
 
@@ -33,9 +32,9 @@ class DaemonSets(PodOwner):
 
     defaults: ClassVar[dict[str, object]] = {"revisionHistoryLimit": 10}
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults, and how pods are replaced."""
-        super().default(item)
+        super().set_defaults(item)
         strategy = item["spec"].setdefault("updateStrategy", {})
         if not strategy.get("type"):
             strategy["type"] = _ROLLING
@@ -44,19 +43,19 @@ class DaemonSets(PodOwner):
             rolling.setdefault("maxUnavailable", 1)
             rolling.setdefault("maxSurge", 0)
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Begin to count the templates."""
-        super().prepare_create(item)
+        super().prepare_for_create(item)
         _set_generation(item, 1)
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Count a new template."""
-        super().prepare_update(item, before)
-        number = int(before["metadata"].get("annotations", {}).get(GENERATION, "1"))
+        super().prepare_for_update(item, before)
+        number = int(before["metadata"].get("annotations", {}).get(DAEMON_SET_GENERATION, "1"))
         is_new = item["spec"]["template"] != before["spec"]["template"]
         _set_generation(item, number + is_new)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_selection(spec, "daemonset", causes)
@@ -67,7 +66,7 @@ class DaemonSets(PodOwner):
 
 
 def _set_generation(item: Object, number: int) -> None:
-    item["metadata"].setdefault("annotations", {})[GENERATION] = f"{number}"
+    item["metadata"].setdefault("annotations", {})[DAEMON_SET_GENERATION] = f"{number}"
 
 
 def _check_strategy(strategy: Object, at: str, causes: FieldErrors) -> None:
@@ -89,7 +88,7 @@ def _check_strategy(strategy: Object, at: str, causes: FieldErrors) -> None:
 class ControllerRevisions(Data):
     """An earlier template of a DaemonSet or StatefulSet."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the number and the content."""
         check_not_negative(item, ("revision",), "", causes)
         if item.get("data") is None:
@@ -97,7 +96,7 @@ class ControllerRevisions(Data):
         elif not isinstance(item["data"], dict):
             causes.required("data", "data must be a valid JSON object")
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that only the number changes."""
         if item.get("data") != before.get("data"):
             causes.invalid("data", item.get("data"), IMMUTABLE)

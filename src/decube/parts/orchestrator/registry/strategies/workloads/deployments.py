@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from decube.parts.orchestrator.registry.strategies.base import keep
-from decube.parts.orchestrator.registry.strategies.core.values import check_not_negative
 from decube.parts.orchestrator.registry.strategies.workloads.portions import (
     amount,
     check_not_above_all,
@@ -17,6 +16,7 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
     check_selection,
     shown_strategy,
 )
+from decube.parts.orchestrator.validation.values import check_not_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -31,7 +31,7 @@ class ReplicaSets(PodOwner):
 
     defaults: ClassVar[dict[str, object]] = {"replicas": 1}
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_not_negative(spec, ("replicas", "minReadySeconds"), "spec", causes)
@@ -48,9 +48,9 @@ class Deployments(PodOwner):
         "progressDeadlineSeconds": 600,
     }
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults, and how pods are replaced."""
-        super().default(item)
+        super().set_defaults(item)
         strategy = item["spec"].setdefault("strategy", {})
         if not strategy.get("type"):
             strategy["type"] = _ROLLING
@@ -59,19 +59,19 @@ class Deployments(PodOwner):
             rolling.setdefault("maxUnavailable", "25%")
             rolling.setdefault("maxSurge", "25%")
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Count changes of annotations too, because the ReplicaSets get them."""
-        super().prepare_update(item, before)
+        super().prepare_for_update(item, before)
         metadata, earlier = item["metadata"], before["metadata"]
         if metadata.get("annotations") != earlier.get("annotations"):
             metadata["generation"] = earlier.get("generation", 0) + 1
 
-    def prepare_status(self, item: Object, before: Object) -> None:
+    def prepare_for_status_update(self, item: Object, before: Object) -> None:
         """Keep the labels too."""
-        super().prepare_status(item, before)
+        super().prepare_for_status_update(item, before)
         keep(item["metadata"], before["metadata"], "labels")
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         check_not_negative(spec, ("replicas",), "spec", causes)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.registry.strategies.base import Described
-from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
 from decube.parts.orchestrator.registry.strategies.workloads.portions import (
     check_not_above_all,
     check_portion,
 )
+from decube.parts.orchestrator.validation.selectors import check_selector
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -22,7 +22,7 @@ _POLICIES: Final = frozenset({"AlwaysAllow", "IfHealthyBudget"})
 class DisruptionBudgets(Described):
     """How many pods can be missing for reasons that can wait."""
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         if "minAvailable" in spec and "maxUnavailable" in spec:

@@ -7,10 +7,10 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.field_errors import OMITTED
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.duplicates import with_repeats
-from decube.parts.orchestrator.registry.strategies.core.values import check_form
-from decube.parts.orchestrator.registry.strategies.workloads.indexes import read_indexes
+from decube.parts.orchestrator.model.workloads import parse_completion_indexes
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.duplicates import with_repeats
+from decube.parts.orchestrator.validation.values import check_form
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -124,7 +124,7 @@ def check_success_policy(spec: Object, policy: Object, at: str, causes: FieldErr
                 f"must be less than or equal to {completions} (the number of specified completions)"
             )
             causes.invalid(f"{field}.succeededCount", count, text)
-        listed = 0 if fault else len(read_indexes(indexes or "", completions))
+        listed = 0 if fault else len(parse_completion_indexes(indexes or "", completions))
         if count is not None and indexes is not None and count > listed:
             text = (
                 f"must be less than or equal to {listed} (the number of indexes in the specified "

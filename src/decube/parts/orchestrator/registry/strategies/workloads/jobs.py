@@ -7,14 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.strategies.base import Described
-from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
-    check_template,
-    default_pod_spec,
-)
-from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
-from decube.parts.orchestrator.registry.strategies.core.values import check_not_negative
 from decube.parts.orchestrator.registry.strategies.workloads.job_policies import (
     check_failure_policy,
     check_success_policy,
@@ -23,6 +16,10 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
     check_match,
     check_same,
 )
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
+from decube.parts.orchestrator.validation.selectors import check_selector
+from decube.parts.orchestrator.validation.values import check_not_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -55,15 +52,15 @@ class Jobs(Described):
 
     orphans_by_default = True
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults."""
         default_job_spec(item["spec"])
         if "selector" in item["spec"]:
             _copy_labels(item)
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Select the pods by the id of the Job, unless a user chose a selector."""
-        super().prepare_create(item)
+        super().prepare_for_create(item)
         spec, metadata = item["spec"], item["metadata"]
         if spec["manualSelector"]:
             return
@@ -75,7 +72,7 @@ class Jobs(Described):
         selected.setdefault(_UID_LABELS[1], metadata["uid"])
         _copy_labels(item)
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check that the generated labels were not replaced."""
         spec, metadata = item["spec"], item["metadata"]
         if not spec["manualSelector"]:
@@ -92,9 +89,9 @@ class Jobs(Described):
             own |= dict.fromkeys(_UID_LABELS, metadata["uid"])
             if not read_selector(spec["selector"]).matches(own):
                 causes.invalid("spec.selector", spec["selector"], "`selector` not auto-generated")
-        self.check(item, causes)
+        self.validate(item, causes)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec, and that the names of the pods will be valid."""
         spec, name = item["spec"], item["metadata"].get("name", "")
         check_job_spec(spec, "spec", causes)
@@ -109,7 +106,7 @@ class Jobs(Described):
                 text = f"will not able to create pod with invalid DNS label: {longest}"
                 causes.invalid("metadata.name", name, text)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check fields that cannot change."""
         spec, old = item["spec"], before["spec"]
         if spec.get("completions") != old.get("completions"):

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.core.claims import check_claim_spec
-from decube.parts.orchestrator.registry.strategies.core.values import check_form, check_not_negative
 from decube.parts.orchestrator.registry.strategies.workloads.portions import (
     amount,
     check_not_above_all,
@@ -18,6 +15,9 @@ from decube.parts.orchestrator.registry.strategies.workloads.templates import (
     check_selection,
     shown_strategy,
 )
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.claims import check_claim_spec
+from decube.parts.orchestrator.validation.values import check_form, check_not_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -31,7 +31,7 @@ _RETENTION: Final = ("Retain", "Delete")
 class StatefulSets(PodOwner):
     """Pods with names and volumes that stay."""
 
-    check_name = staticmethod(formats.dns_label)
+    validate_name = staticmethod(formats.dns_label)
     defaults: ClassVar[dict[str, object]] = {
         "replicas": 1,
         "podManagementPolicy": "OrderedReady",
@@ -39,9 +39,9 @@ class StatefulSets(PodOwner):
     }
     immutable = ("selector", "volumeClaimTemplates", "serviceName", "podManagementPolicy")
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults of the spec and of the claims."""
-        super().default(item)
+        super().set_defaults(item)
         spec = item["spec"]
         strategy = spec.setdefault("updateStrategy", {})
         if not strategy.get("type"):
@@ -58,7 +58,7 @@ class StatefulSets(PodOwner):
             claim["spec"].setdefault("volumeMode", "Filesystem")
             claim["status"] = {"phase": "Pending"}
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check the spec."""
         spec = item["spec"]
         if spec["podManagementPolicy"] not in _MANAGEMENT:
@@ -76,9 +76,9 @@ class StatefulSets(PodOwner):
         check_selection({**spec, "template": _with_claims(spec)}, "statefulset", causes)
         check_always(spec, "StatefulSet", causes)
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check also the claims, which cannot change later."""
-        self.check(item, causes)
+        self.validate(item, causes)
         for number, claim in enumerate(item["spec"].get("volumeClaimTemplates", ())):
             check_claim_spec(claim["spec"], f"spec.volumeClaimTemplates[{number}].spec", causes)
 

@@ -8,11 +8,8 @@ from decube.kit.errors import Invalid
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.strategies.base import Described
-from decube.parts.orchestrator.registry.strategies.core.pod_specs import (
-    check_template,
-    default_pod_spec,
-)
-from decube.parts.orchestrator.registry.strategies.core.selectors import check_selector
+from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
+from decube.parts.orchestrator.validation.selectors import check_selector
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -30,14 +27,14 @@ class PodOwner(Described):
     defaults: ClassVar[dict[str, object]] = {}
     immutable: tuple[str, ...] = ("selector",)
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Set the defaults of the spec."""
         spec = item["spec"]
         for name, value in self.defaults.items():
             spec.setdefault(name, value)
         default_pod_spec(spec["template"]["spec"])
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check fields that cannot change."""
         check_same(item["spec"], before["spec"], self.immutable, causes)
 

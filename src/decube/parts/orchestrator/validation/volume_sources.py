@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.core.values import check_form, check_no_way_up
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_form, check_no_way_up
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

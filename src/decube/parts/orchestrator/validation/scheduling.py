@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.core.selectors import (
-    check_requirement,
-    check_selector,
-)
-from decube.parts.orchestrator.registry.strategies.core.values import check_form
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.selectors import check_requirement, check_selector
+from decube.parts.orchestrator.validation.values import check_form
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

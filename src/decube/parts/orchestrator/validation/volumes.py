@@ -5,28 +5,22 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.metadata import check_labels
-from decube.parts.orchestrator.registry.strategies.core.claims import (
-    check_claim_spec,
-    default_claim_spec,
-)
-from decube.parts.orchestrator.registry.strategies.core.environment import (
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.claims import check_claim_spec, default_claim_spec
+from decube.parts.orchestrator.validation.environment import (
     FILE_FIELDS,
     check_amount_reference,
     check_field,
 )
-from decube.parts.orchestrator.registry.strategies.core.images import PULL_POLICIES, pull_policy
-from decube.parts.orchestrator.registry.strategies.core.values import (
+from decube.parts.orchestrator.validation.images import PULL_POLICIES, pull_policy
+from decube.parts.orchestrator.validation.metadata import check_labels
+from decube.parts.orchestrator.validation.values import (
     check_choice,
     check_file_path,
     check_mode,
     check_name,
 )
-from decube.parts.orchestrator.registry.strategies.core.volume_sources import (
-    check_source,
-    default_source,
-)
+from decube.parts.orchestrator.validation.volume_sources import check_source, default_source
 
 if TYPE_CHECKING:
     from collections.abc import Callable

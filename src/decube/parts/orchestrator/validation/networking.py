@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.core.values import check_form, check_ip
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_form, check_ip
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

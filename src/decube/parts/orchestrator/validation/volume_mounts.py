@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.strategies.core.values import check_relative_path
+from decube.parts.orchestrator.validation.values import check_relative_path
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

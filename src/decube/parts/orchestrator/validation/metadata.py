@@ -7,16 +7,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
-from decube.parts.orchestrator.registry import formats
+from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-
-ORPHAN: Final = "orphan"
-FOREGROUND: Final = "foregroundDeletion"
 _ANNOTATIONS_MAX: Final = 256 * 1024
 # No vowels and no digits that look like letters, so that no words appear.
 SUFFIX_LETTERS: Final = "bcdfghjklmnpqrstvwxz2456789"
@@ -32,7 +30,9 @@ def generated_name(start: str) -> str:
     return f"{start[:_GENERATED_MAX]}{suffix}"
 
 
-def place(kind: ResourceKind, item: Object, namespace: str, name: str = "") -> None:
+def ensure_name_and_namespace(
+    kind: ResourceKind, item: Object, namespace: str, name: str = ""
+) -> None:
     """Set the namespace, and compare both with those of the URL. Raises `Refused`."""
     if item.get("metadata") is None:
         item["metadata"] = {}
@@ -53,7 +53,7 @@ def place(kind: ResourceKind, item: Object, namespace: str, name: str = "") -> N
         )
 
 
-def begin(metadata: dict[str, Any], uid: str, now: str) -> None:
+def init_metadata(metadata: dict[str, Any], uid: str, now: str) -> None:
     """Set what the server decides about a new object."""
     for name in _SERVERS_OWN:
         metadata.pop(name, None)
@@ -63,7 +63,7 @@ def begin(metadata: dict[str, Any], uid: str, now: str) -> None:
     metadata["creationTimestamp"] = now
 
 
-def carry_over(metadata: dict[str, Any], before: dict[str, Any]) -> None:
+def preserve_system_fields(metadata: dict[str, Any], before: dict[str, Any]) -> None:
     """Keep what a client cannot change."""
     metadata.setdefault("uid", before["uid"])
     for name in ("creationTimestamp", "generation", *_SERVERS_OWN):
@@ -105,7 +105,7 @@ def check_metadata(
         causes.invalid("metadata.finalizers", finalizers, text)
 
 
-def refuse_invalid(
+def raise_if_invalid(
     kind: ResourceKind, item: Object, check_name: Callable[[str], str], causes: FieldErrors
 ) -> None:
     """Check the metadata, and raise `Refused` if that or anything before found a cause."""
@@ -146,7 +146,9 @@ def _check_owners(owners: list[dict[str, Any]] | tuple[()], causes: FieldErrors)
             controller = named
 
 
-def check_change(metadata: dict[str, Any], before: dict[str, Any], causes: FieldErrors) -> None:
+def validate_object_meta_update(
+    metadata: dict[str, Any], before: dict[str, Any], causes: FieldErrors
+) -> None:
     """Check what cannot change."""
     for name in ("uid", "name", "namespace"):
         if metadata.get(name) != before.get(name):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
-from decube.parts.orchestrator.registry import formats
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -112,14 +112,14 @@ def check_requirements(
     resources: Object,
     at: str,
     causes: FieldErrors,
-    check_name: Callable[[str, str, FieldErrors], object] = check_container_resource,
+    validate_name: Callable[[str, str, FieldErrors], object] = check_container_resource,
 ) -> None:
     """Check the requests and limits of a container."""
     limits, requests = resources.get("limits", {}), resources.get("requests", {})
     for title, amounts in (("limits", limits), ("requests", requests)):
         for name, text in amounts.items():
             field = f"{at}.{title}[{name}]"
-            check_name(name, field, causes)
+            validate_name(name, field, causes)
             check_amount(name, text, field, causes)
             if name.startswith(_HUGE_PAGES):
                 _check_huge_pages(name, text, field, causes)

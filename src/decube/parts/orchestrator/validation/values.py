@@ -14,25 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-
-PROTOCOLS: Final = {"SCTP": 132, "TCP": 6, "UDP": 17}
-"""With their numbers in packets, and in the order of Kubernetes' messages."""
 PORT_RANGE: Final = "must be between 1 and 65535, inclusive"
-SAFE_SYSCTLS_SINCE: Final = {
-    "kernel.shm_rmid_forced": 0,
-    "net.ipv4.ip_local_port_range": 0,
-    "net.ipv4.tcp_syncookies": 0,
-    "net.ipv4.ping_group_range": 0,
-    "net.ipv4.ip_unprivileged_port_start": 0,
-    "net.ipv4.ip_local_reserved_ports": 27,
-    "net.ipv4.tcp_keepalive_time": 29,
-    "net.ipv4.tcp_fin_timeout": 29,
-    "net.ipv4.tcp_keepalive_intvl": 29,
-    "net.ipv4.tcp_keepalive_probes": 29,
-    "net.ipv4.tcp_rmem": 32,
-    "net.ipv4.tcp_wmem": 32,
-}
-"""Sysctls that affect no other pod, with the minor version of Kubernetes that allows each."""
 _PORT_MAX: Final = 65535
 _PORT_NAME_MAX: Final = 15
 _ID_MAX: Final = 2**31 - 1

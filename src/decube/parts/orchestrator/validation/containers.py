@@ -4,30 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.core.environment import (
-    check_environment,
-    default_environment,
-)
-from decube.parts.orchestrator.registry.strategies.core.images import PULL_POLICIES, pull_policy
-from decube.parts.orchestrator.registry.strategies.core.mounts import check_mounts
-from decube.parts.orchestrator.registry.strategies.core.probes import (
-    PROBES,
-    check_probes,
-    default_probes,
-)
-from decube.parts.orchestrator.registry.strategies.core.requirements import (
-    check_requirements,
-    round_amounts,
-)
-from decube.parts.orchestrator.registry.strategies.core.security import check_container_security
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    PROTOCOLS,
+from decube.parts.orchestrator.model.protocols import PROTOCOLS
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.environment import check_environment, default_environment
+from decube.parts.orchestrator.validation.images import PULL_POLICIES, pull_policy
+from decube.parts.orchestrator.validation.probes import PROBES, check_probes, default_probes
+from decube.parts.orchestrator.validation.resources import check_requirements, round_amounts
+from decube.parts.orchestrator.validation.security_contexts import check_container_security
+from decube.parts.orchestrator.validation.values import (
     check_choice,
     check_name,
     check_port,
     check_port_name,
 )
+from decube.parts.orchestrator.validation.volume_mounts import check_mounts
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -5,12 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.strategies.core.values import (
-    check_form,
-    check_name,
-    check_no_way_up,
-)
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import check_form, check_name, check_no_way_up
 
 if TYPE_CHECKING:
     from collections.abc import Callable

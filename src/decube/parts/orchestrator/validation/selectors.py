@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.metadata import check_labels
-from decube.parts.orchestrator.registry.strategies.core.values import check_form
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.metadata import check_labels
+from decube.parts.orchestrator.validation.values import check_form
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

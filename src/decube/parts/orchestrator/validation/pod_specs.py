@@ -8,25 +8,25 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry import formats
-from decube.parts.orchestrator.registry.metadata import check_labels
-from decube.parts.orchestrator.registry.strategies.core.affinity import check_affinity, check_spread
-from decube.parts.orchestrator.registry.strategies.core.containers import (
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.containers import (
     CONTAINERS,
     Surroundings,
     check_containers,
     default_container,
 )
-from decube.parts.orchestrator.registry.strategies.core.networking import check_networking
-from decube.parts.orchestrator.registry.strategies.core.requirements import (
+from decube.parts.orchestrator.validation.metadata import check_labels
+from decube.parts.orchestrator.validation.networking import check_networking
+from decube.parts.orchestrator.validation.resources import (
     check_pod_resource,
     check_requirements,
     round_amounts,
 )
-from decube.parts.orchestrator.registry.strategies.core.security import check_pod_security
-from decube.parts.orchestrator.registry.strategies.core.taints import check_tolerations
-from decube.parts.orchestrator.registry.strategies.core.values import check_form
-from decube.parts.orchestrator.registry.strategies.core.volumes import check_volumes, default_volume
+from decube.parts.orchestrator.validation.scheduling import check_affinity, check_spread
+from decube.parts.orchestrator.validation.security_contexts import check_pod_security
+from decube.parts.orchestrator.validation.taints import check_tolerations
+from decube.parts.orchestrator.validation.values import check_form
+from decube.parts.orchestrator.validation.volumes import check_volumes, default_volume
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.strategies.core.values import (
+from decube.parts.orchestrator.validation.values import (
     check_choice,
     check_id,
     check_ids,

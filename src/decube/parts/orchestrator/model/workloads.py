@@ -1,0 +1,17 @@
+"""Facts about workloads that their strategies and controllers share."""
+
+from __future__ import annotations
+
+from typing import Final
+
+DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
+"""The annotation that counts the changes of a DaemonSet's pod template."""
+
+
+def parse_completion_indexes(text: str, completions: int) -> set[int]:
+    """Parse a Job's completion indexes, such as `1,3-5`, dropping those beyond `completions`."""
+    indexes: set[int] = set()
+    for interval in text.split(",") if text else ():
+        first, _, last = interval.partition("-")
+        indexes.update(range(int(first), min(int(last or first) + 1, completions)))
+    return indexes

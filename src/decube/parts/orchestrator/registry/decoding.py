@@ -1,0 +1,30 @@
+"""Decodes the object of a write request, and applies the request's `fieldValidation`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.validation.decoding import decode_object, strict_decoding_error
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.options import WriteOptions
+
+
+def decode_request_object(
+    kind: ResourceKind, sent: Object, options: WriteOptions, stored: Object | None = None
+) -> Object:
+    """Return a client's object in canonical form; see `decode_object`. Raises `StatusError`."""
+    decoded, problems = decode_object(kind, sent, stored)
+    apply_field_validation(kind, [*problems, *options.faults], options)
+    return decoded
+
+
+def apply_field_validation(kind: ResourceKind, problems: list[str], options: WriteOptions) -> None:
+    """Reject, warn about or ignore unknown and duplicate fields, as `fieldValidation` says."""
+    if not problems or options.validation == "Ignore":
+        return
+    if options.validation == "Strict":
+        raise strict_decoding_error(kind, problems)
+    options.warnings += problems

@@ -1,0 +1,69 @@
+"""Decodes a client's object into the form that Kubernetes stores, and finds unknown fields."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from decube.kit.document_limits import TooLarge
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.types import type_of
+from decube.parts.orchestrator.model.schema.values import WrongType
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+
+_encode = msgspec.json.Encoder().encode
+
+
+def decode_object(
+    kind: ResourceKind, sent: Object, stored: Object | None = None
+) -> tuple[Object, list[str]]:
+    """Return an object in canonical form, and a message per unknown field. Raises `StatusError`.
+
+    Top-level fields that equal those of the `stored` object are canonical already and are skipped,
+    except in custom resources, whose schema may have changed.
+    """
+    given = (sent.get("apiVersion") or kind.api_version, sent.get("kind") or kind.kind)
+    if given != (kind.api_version, kind.kind):
+        raise bad_request(
+            f"the API version in the data ({given[0]}) and kind ({given[1]}) do not match the "
+            f"expected API version ({kind.api_version}) and kind ({kind.kind})"
+        )
+    unknown = Unknown()
+    same = {} if stored is None or kind.custom is not None else _unchanged_fields(sent, stored)
+    changed = {name: value for name, value in sent.items() if name not in same} if same else sent
+    try:
+        if kind.custom is None:
+            decoded = read(changed, type_of(kind.api_version, kind.kind), unknown)
+        else:
+            decoded = kind.custom.read(sent, unknown)
+    except TooLarge as error:
+        raise StatusError("RequestEntityTooLarge", f"the object is too large: {error}") from error
+    except WrongType as error:
+        raise _decoding_error(kind, str(error)) from error
+    problems = [f'unknown field "{path}"' for path in unknown.paths]
+    return {**decoded, **same, "kind": kind.kind, "apiVersion": kind.api_version}, problems
+
+
+def strict_decoding_error(kind: ResourceKind, problems: list[str]) -> StatusError:
+    """Return the error for unknown or duplicate fields with `fieldValidation=Strict`."""
+    return _decoding_error(kind, f"strict decoding error: {', '.join(problems)}")
+
+
+def _decoding_error(kind: ResourceKind, detail: str) -> StatusError:
+    return bad_request(
+        f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {detail}'
+    )
+
+
+def _unchanged_fields(sent: Object, stored: Object) -> Object:
+    """Return the top-level fields that are equal in both, compared as JSON: true is not 1."""
+    return {
+        name: value
+        for name, value in sent.items()
+        if isinstance(value, dict) and name in stored and _encode(value) == _encode(stored[name])
+    }
