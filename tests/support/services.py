@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from decube.client.kubernetes.following import Change, key_of
+from decube.client.kubernetes.informer import Change
+from decube.parts.orchestrator.model.metadata import key_of
 
 Object = dict[str, Any]
 ADDRESS = "10.96.0.20"

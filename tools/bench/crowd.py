@@ -17,8 +17,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes, Resource
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.client.kubernetes.resource import Resource
 from tools.bench import planes
 from tools.bench.figures import MET, MISSED, Bench, Figure, Section
 from tools.bench.programs import held
@@ -49,7 +50,7 @@ _OK: Final = (200, 201)
 
 async def fill(kubeconfig: Path, nodes: int) -> None:
     """Create nodes and their pods, which no agent runs."""
-    api = Kubernetes(read_access(kubeconfig))
+    api = KubernetesClient(load_client_config(kubeconfig))
     spec = {
         "containers": [{"name": "web", "image": "web", "env": [{"name": "A", "value": "b" * 100}]}],
         "tolerations": [{"operator": "Exists"}],
@@ -71,7 +72,7 @@ class Client:
     """One connection to an API."""
 
     def __init__(self, kubeconfig: Path) -> None:
-        to = read_access(kubeconfig).destination
+        to = load_client_config(kubeconfig).destination
         self._connection = http.client.HTTPSConnection(to.host, to.port, context=to.context)
         self._buffer = bytearray(_BUFFER_BYTES)
 

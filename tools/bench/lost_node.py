@@ -15,8 +15,8 @@ from tests.support.machines import (
     restore_power,
 )
 
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
 from tools.bench.figures import MET, MISSED
 from tools.bench.orchestrator import PODS
 
@@ -36,7 +36,7 @@ def _is_ready(pod: dict[str, Any]) -> bool:
 
 async def _seconds_until_elsewhere(kubeconfig: Path, lost: str) -> float:
     """Return the seconds from now until all pods run on other nodes."""
-    api, begun_s = Kubernetes(read_access(kubeconfig)), time.monotonic()
+    api, begun_s = KubernetesClient(load_client_config(kubeconfig)), time.monotonic()
     try:
         async with asyncio.timeout(_WAIT_S_MAX):
             while True:

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 from tests.support.agent import Agent, Cluster
 from tests.support.containerd import IMAGE, private_containerd
 
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.containers.client import ContainerRuntime
 from decube.containers.types import Container, Pod
 from tools.bench.figures import MET, MISSED, Section
@@ -71,7 +71,7 @@ def measure(bench: Bench) -> Section:
         agent.start()
 
         async def pod_ms() -> float:
-            api = Kubernetes(read_access(own.kubeconfig))
+            api = KubernetesClient(load_client_config(own.kubeconfig))
             try:
                 return await pod_latency_ms(api, STARTS, IMAGE)
             finally:

@@ -8,8 +8,9 @@ import time
 from platform import python_version
 from typing import TYPE_CHECKING, Any
 
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes, Resource
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, DEPLOYMENTS, PODS
 from tools.bench import planes
 from tools.bench.figures import MET, MISSED, Bench, Figure, Section
 from tools.bench.processes import cpu_s
@@ -29,9 +30,6 @@ The real control plane is kube-apiserver, kube-controller-manager and kube-sched
 {python_version()}; the container image has 3.13. `decube simulate nodes` runs the nodes of both.
 All share the cores. CPU for each pod includes that of the nodes."""
 PEER = "Kubernetes 1.34.3"
-DEPLOYMENTS = Resource("apps/v1", "deployments")
-PODS = Resource("v1", "pods")
-CONFIG_MAPS = Resource("v1", "configmaps")
 NODES, MANY_NODES = 1000, 5000
 CLIENTS = 32
 POD_CPU_MS_MAX = 5.4
@@ -60,7 +58,7 @@ def deployment(name: str, replicas: int, *, apart: bool = False) -> dict[str, An
     }
 
 
-async def roll_out(api: Kubernetes, wanted: dict[str, Any]) -> float:
+async def roll_out(api: KubernetesClient, wanted: dict[str, Any]) -> float:
     """Create a Deployment; return the seconds until all its pods are available."""
     begun_s, name = time.monotonic(), wanted["metadata"]["name"]
     await api.call("POST", DEPLOYMENTS.path("default"), wanted)
@@ -71,7 +69,7 @@ async def roll_out(api: Kubernetes, wanted: dict[str, Any]) -> float:
         await asyncio.sleep(0.1)
 
 
-async def pod_latency_ms(api: Kubernetes, number: int, image: str = "a") -> float:
+async def pod_latency_ms(api: KubernetesClient, number: int, image: str = "a") -> float:
     """Return the median time from the request for a pod until a watch shows that it runs."""
     listed = await api.call("GET", PODS.path("default"))
     running: asyncio.Queue[str] = asyncio.Queue()
@@ -98,7 +96,7 @@ async def pod_latency_ms(api: Kubernetes, number: int, image: str = "a") -> floa
     return statistics.median(found[1:])  # the first one may wait for the watch
 
 
-async def config_map_rate(api: Kubernetes, number: int) -> float:
+async def config_map_rate(api: KubernetesClient, number: int) -> float:
     """Return the objects that clients create in a second."""
     left = list(range(number))
 
@@ -116,7 +114,7 @@ def small(plane: Plane, bench: Bench) -> Values:
     """Measure a control plane without nodes, and with 100 nodes and 3,000 pods."""
     time.sleep(SETTLE_S)  # noqa: TID251 - until the programs have started everything
     found = {"memory": plane.memory_mib(), "cpu": planes.share_of_a_core(plane, IDLE_S)}
-    api = Kubernetes(read_access(plane.kubeconfig))
+    api = KubernetesClient(load_client_config(plane.kubeconfig))
     with plane.nodes(100):
 
         async def load() -> None:
@@ -140,7 +138,11 @@ def small(plane: Plane, bench: Bench) -> Values:
 
 def pods(plane: Plane, bench: Bench, nodes: int) -> Values:
     """Measure Deployments with many nodes: pods in a second, and CPU for each."""
-    api, found, number = Kubernetes(read_access(plane.kubeconfig)), {}, bench.sized(1000)
+    api, found, number = (
+        KubernetesClient(load_client_config(plane.kubeconfig)),
+        {},
+        bench.sized(1000),
+    )
     with plane.nodes(bench.sized(nodes)) as process:
 
         async def measure() -> None:

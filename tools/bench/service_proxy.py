@@ -12,13 +12,14 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.client.kubernetes.following import Change, key_of
+from decube.client.kubernetes.informer import Change
 from decube.parts.orchestrator.agent.process import GARBAGE
+from decube.parts.orchestrator.model.metadata import key_of
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
 from decube.parts.orchestrator.service_proxy.programs import commit
 from decube.parts.orchestrator.service_proxy.table import REMOVAL
 from decube.parts.orchestrator.service_proxy.wanted import Wanted
-from decube.parts.orchestrator.services import SERVICE_NAME
 from tools.bench.figures import MET, MISSED, Section
 
 if TYPE_CHECKING:

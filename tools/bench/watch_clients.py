@@ -20,12 +20,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from decube.client.kubernetes.kubeconfig import read_access
+from decube.client.kubernetes.kubeconfig import load_client_config
 
 if TYPE_CHECKING:
     from typing import Self
 
-    from decube.client.kubernetes.kubeconfig import Access
+    from decube.client.kubernetes.kubeconfig import ClientConfig
 
 _PIECE_BYTES = 64 * 1024
 _STALLED_BYTES = 4096
@@ -34,7 +34,7 @@ _STALLED_BYTES = 4096
 class Client:
     """One watch, which counts its events."""
 
-    def __init__(self, access: Access, query: str, receive_bytes: int = 0) -> None:
+    def __init__(self, access: ClientConfig, query: str, receive_bytes: int = 0) -> None:
         to = access.destination
         if to.context is None or to.port is None:
             raise ValueError(f"{to.address} is not the address of a server with TLS")
@@ -81,7 +81,7 @@ class Client:
 class Crowd:
     """All clients."""
 
-    def __init__(self, access: Access, version: str) -> None:
+    def __init__(self, access: ClientConfig, version: str) -> None:
         self._access = access
         self._version = f"&resourceVersion={version}"
         self._poll = select.epoll()
@@ -153,7 +153,7 @@ def main() -> None:
     parser.add_argument("--stalled", type=int, default=0)
     parser.add_argument("--version", required=True, help="the resource version to watch from")
     chosen = parser.parse_args()
-    with Crowd(read_access(chosen.kubeconfig), chosen.version) as crowd:
+    with Crowd(load_client_config(chosen.kubeconfig), chosen.version) as crowd:
         for number in range(chosen.nodes):
             crowd.open("nodes", f"&fieldSelector={quote(f'spec.nodeName=node-{number}')}")
         for _ in range(chosen.everything):

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 from playwright.sync_api import sync_playwright
 
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
 from tools.bench import web_day
 from tools.bench.figures import MET, MISSED, Bench, Section
 from tools.bench.orchestrator import PODS, deployment, roll_out
@@ -103,7 +103,7 @@ def serving(directory: Path) -> Iterator[tuple[Plane, str]]:
 
 async def fill(plane: Plane, number: int) -> None:
     """Create pods, and wait until they run."""
-    api = Kubernetes(read_access(plane.kubeconfig))
+    api = KubernetesClient(load_client_config(plane.kubeconfig))
     for one in range(10):
         await roll_out(api, deployment(f"web-{one}", number // 10))
     api.close()
@@ -111,7 +111,7 @@ async def fill(plane: Plane, number: int) -> None:
 
 async def keep_changing(kubeconfig: Path) -> None:
     """Change some pods each second, until this process is killed."""
-    api = Kubernetes(read_access(kubeconfig))
+    api = KubernetesClient(load_client_config(kubeconfig))
     pods = (await api.call("GET", PODS.path("default")))["items"]
     names = [pod["metadata"]["name"] for pod in pods]
     number = 0

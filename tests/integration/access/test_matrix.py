@@ -31,7 +31,7 @@ from tools.permission_tables import calls, parts, routes
 
 import decube
 from decube.client.access import ACCESS, KUBERNETES
-from decube.client.kubernetes.kubeconfig import read_access
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.client.rest import JOBS
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ def check_rest_and_grpc(server: NodeProcess, principals: list[Principal], mode: 
 @contextmanager
 def kubernetes_of(server: Orchestrator, principal: Principal) -> Iterator[Http]:
     """Connect to the port of the Kubernetes API. There, the owner has a certificate."""
-    context = read_access(server.kubeconfig).destination.context
+    context = load_client_config(server.kubeconfig).destination.context
     if principal is not SOCKET:
         context = ssl.create_default_context(cafile=server.kubeconfig.with_name("ca.crt"))
     connection = http.client.HTTPSConnection(server.kubernetes_address, timeout=60, context=context)

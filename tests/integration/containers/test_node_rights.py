@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.agent import Agent, Cluster
 
-from decube.client.kubernetes.kubeconfig import read_access
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock, SystemClock
 from decube.parts.orchestrator.agent.credentials import Credentials
 
@@ -114,7 +114,9 @@ def test_a_certificate_is_renewed_before_its_end(cluster: Cluster, tmp_path: Pat
     def is_renewed(days: int) -> bool:
         clock = ManualClock(SystemClock().now() + timedelta(days=days))
 
-        return asyncio.run(Credentials(read_access(file), file, clock, node="one").renew_if_due())
+        return asyncio.run(
+            Credentials(load_client_config(file), file, clock, node="one").renew_if_due()
+        )
 
     assert not is_renewed(0)
     assert is_renewed(10_000)

@@ -19,8 +19,8 @@ from tests.support.orchestrator import Orchestrator
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
-from decube.client.kubernetes.kubeconfig import read_access, read_client_certificate
-from decube.client.kubernetes.objects import Kubernetes
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config, read_client_certificate
 from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from decube.client.kubernetes.kubeconfig import Access
+    from decube.client.kubernetes.kubeconfig import ClientConfig
 
 CLOCK = SystemClock()
 ADDRESS = "172.30.0.1"
@@ -59,9 +59,9 @@ class ShiftedServer(Orchestrator):
         wait_until(lambda: is_accepted(self.kubeconfig), "the certificates are renewed")
 
 
-def call(access: Access, method: str, path: str, body: object = None) -> dict[str, str]:
+def call(access: ClientConfig, method: str, path: str, body: object = None) -> dict[str, str]:
     async def send() -> dict[str, str]:
-        api = Kubernetes(access)
+        api = KubernetesClient(access)
         try:
             return await api.call(method, path, body)
         finally:
@@ -72,14 +72,16 @@ def call(access: Access, method: str, path: str, body: object = None) -> dict[st
 
 def is_accepted(kubeconfig: Path) -> bool:
     try:
-        call(read_access(kubeconfig), "GET", "/version")
+        call(load_client_config(kubeconfig), "GET", "/version")
     except DecubeError:
         return False
     return True
 
 
 def new_token(server: Orchestrator) -> str:
-    return call(read_access(server.kubeconfig), "POST", "/decube/v1/node-tokens", {})["token"]
+    return call(load_client_config(server.kubeconfig), "POST", "/decube/v1/node-tokens", {})[
+        "token"
+    ]
 
 
 def joined(server: Orchestrator, token: str, file: Path, *, days_later: int = 0) -> bytes:
@@ -96,7 +98,7 @@ def test_certificates_are_renewed_after_the_clock_is_corrected(tmp_path: Path, o
         server.ensure_started()
         assert not is_accepted(server.kubeconfig)
         # As the server's own agent does, a client has read the old file.
-        access = read_access(server.kubeconfig)
+        access = load_client_config(server.kubeconfig)
         credentials = Credentials(access, server.kubeconfig, CLOCK)
         assert "this machine's clock says" in credentials.explain(Unavailable("TLS")).message
         server.shift("+0")

@@ -14,12 +14,12 @@ from tests.support.resolvers import Resolver
 from tests.support.upstream_dns import upstream_dns
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.dns.running import ClusterDns
-from decube.parts.orchestrator.node_problems import NodeProblems
-from decube.parts.orchestrator.services import ServiceObjects
+from decube.parts.orchestrator.node_state.problems import NodeProblems
+from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -92,8 +92,8 @@ async def upstream() -> AsyncIterator[UpstreamDns]:
 @asynccontextmanager
 async def cluster_dns(server: Orchestrator, upstream: UpstreamDns) -> AsyncIterator[None]:
     """Answer on port 53 until the end of the block."""
-    api = Kubernetes(read_access(server.kubeconfig))
-    objects = ServiceObjects(api)
+    api = KubernetesClient(load_client_config(server.kubeconfig))
+    objects = ServiceInformers(api)
     running = ClusterDns(
         objects, "127.0.0.1", 53, lambda: [upstream.address], SystemClock(), problems=NodeProblems()
     )

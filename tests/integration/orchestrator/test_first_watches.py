@@ -10,15 +10,14 @@ import pytest
 from tests.support.orchestrator import Orchestrator
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes, Resource
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, INGRESS_CLASSES, NETWORK_POLICIES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-POLICIES = Resource("networking.k8s.io/v1", "networkpolicies")
-CLASSES = Resource("networking.k8s.io/v1", "ingressclasses")
-MAPS = Resource("v1", "configmaps")
+    from decube.client.kubernetes.resource import TypedResource
 
 
 @pytest.fixture(scope="module")
@@ -30,14 +29,16 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 
 @pytest.fixture
-async def api(server: Orchestrator) -> AsyncIterator[Kubernetes]:
-    opened = Kubernetes(read_access(server.kubeconfig))
+async def api(server: Orchestrator) -> AsyncIterator[KubernetesClient]:
+    opened = KubernetesClient(load_client_config(server.kubeconfig))
     yield opened
     opened.close()
     await asyncio.sleep(0.01)  # asyncio closes the sockets with the next steps of its loop
 
 
-async def first_event(api: Kubernetes, resource: Resource, version: str) -> tuple[str, str]:
+async def first_event(
+    api: KubernetesClient, resource: TypedResource, version: str
+) -> tuple[str, str]:
     async with asyncio.timeout(WAIT_S_MAX):
         async with aclosing(api.watch(resource, {}, version)) as watch:
             async for events in watch:
@@ -47,24 +48,24 @@ async def first_event(api: Kubernetes, resource: Resource, version: str) -> tupl
     raise AssertionError("the watch ended")
 
 
-async def write_others(api: Kubernetes, name: str) -> None:
+async def write_others(api: KubernetesClient, name: str) -> None:
     item: dict[str, Any] = {"metadata": {"name": name}}
-    await api.call("POST", MAPS.path("default"), item)
+    await api.call("POST", CONFIG_MAPS.path("default"), item)
 
 
-async def test_from_a_list(api: Kubernetes) -> None:
+async def test_from_a_list(api: KubernetesClient) -> None:
     """The watch was refused: "too old resource version"."""
-    _, version = await api.list(POLICIES, {})
+    _, version = await api.list(NETWORK_POLICIES, {})
     await write_others(api, "after-the-list")
     policy = {"metadata": {"name": "a"}, "spec": {"podSelector": {}}}
-    await api.call("POST", POLICIES.path("default"), policy)
-    assert await first_event(api, POLICIES, version) == ("ADDED", "a")
+    await api.call("POST", NETWORK_POLICIES.path("default"), policy)
+    assert await first_event(api, NETWORK_POLICIES, version) == ("ADDED", "a")
 
 
-async def test_from_a_new_object(api: Kubernetes) -> None:
+async def test_from_a_new_object(api: KubernetesClient) -> None:
     item = {"metadata": {"name": "a"}, "spec": {"controller": "example.org/one"}}
-    made = await api.call("POST", CLASSES.path(), item)
+    made = await api.call("POST", INGRESS_CLASSES.path(), item)
     await write_others(api, "after-the-object")
-    await api.call("DELETE", CLASSES.path(name="a"))
+    await api.call("DELETE", INGRESS_CLASSES.path(name="a"))
     version = made["metadata"]["resourceVersion"]
-    assert await first_event(api, CLASSES, version) == ("DELETED", "a")
+    assert await first_event(api, INGRESS_CLASSES, version) == ("DELETED", "a")

@@ -14,7 +14,7 @@ from tests.support.waiting import wait_until
 from tools.bench.crowd import Client
 from tools.bench.watch_clients import Crowd
 
-from decube.client.kubernetes.kubeconfig import read_access
+from decube.client.kubernetes.kubeconfig import load_client_config
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -66,7 +66,7 @@ def test_watches_stay_small_after_a_large_list(server: Orchestrator) -> None:
     text = "x" * LARGE_BYTES
     for name in ("a", "b"):
         server.kubectl("create", "-f", "-", given=json.dumps(pod(name, text)))
-    access = read_access(server.kubeconfig)
+    access = load_client_config(server.kubeconfig)
     with Crowd(access, "0") as first:
         first.open("everything")
         wait_until(lambda: first.has_events(2), "the first client has both pods")
@@ -79,7 +79,7 @@ def test_watches_stay_small_after_a_large_list(server: Orchestrator) -> None:
 
 
 def test_watches_are_small_and_end_with_their_clients(server: Orchestrator) -> None:
-    access = read_access(server.kubeconfig)
+    access = load_client_config(server.kubeconfig)
     with Crowd(access, "0") as first:  # what the first ones load does not count
         first.open("everything")
         before_kb = memory_kb(server)

@@ -12,21 +12,17 @@ from tests.support.orchestrator import Orchestrator
 from tests.support.services import endpoint, node, service, slice_of
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes, Resource
-from decube.client.kubernetes.sharing import SharedFollower
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.informer import Informer, SharedInformer
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.node_problems import NodeProblems
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
+from decube.parts.orchestrator.node_state.problems import NodeProblems
+from decube.parts.orchestrator.node_state.services import ServiceInformers
 from decube.parts.orchestrator.service_proxy.running import ServiceProxy
-from decube.parts.orchestrator.services import ServiceObjects
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-NODES = Resource("v1", "nodes")
-SERVICES = Resource("v1", "services")
-SLICES = Resource("discovery.k8s.io/v1", "endpointslices")
 
 
 async def answer_at(port: int) -> tuple[int, int] | None:
@@ -49,21 +45,21 @@ async def wait_for(port: int, expected: tuple[int, int] | None) -> None:
             await asyncio.sleep(0.02)
 
 
-async def check(api: Kubernetes) -> None:
+async def check(api: KubernetesClient) -> None:
     await api.call("POST", NODES.path(), node("one", "127.0.0.1", "10.244.1.0/24"))
     item = service()
     item["spec"] |= {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
     port = (await api.call("POST", SERVICES.path("default"), item))["spec"]["healthCheckNodePort"]
     ending = {**endpoint("10.244.1.3", "one"), "conditions": {"ready": False, "terminating": True}}
     part = slice_of("web", endpoint("10.244.2.2", "two"), ending)
-    await api.call("POST", SLICES.path("default"), part)
-    objects, nodes = ServiceObjects(api), SharedFollower(Follower(api, NODES))
+    await api.call("POST", ENDPOINT_SLICES.path("default"), part)
+    objects, nodes = ServiceInformers(api), SharedInformer(Informer(api, NODES))
     running = ServiceProxy(nodes, objects, "one", NodeProblems(), SystemClock())
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
     try:
         await wait_for(port, (503, 0))
         part["endpoints"].append(endpoint("10.244.1.2", "one"))
-        await api.call("PUT", SLICES.path("default", "web-a"), part)
+        await api.call("PUT", ENDPOINT_SLICES.path("default", "web-a"), part)
         await wait_for(port, (200, 1))
         await api.call("DELETE", SERVICES.path("default", "web"))
         await wait_for(port, None)
@@ -77,5 +73,5 @@ def test_the_port_follows_the_endpoints_of_its_node(tmp_path: Path) -> None:
     network = LoopbackOnly()
     with network.entered(), Orchestrator(tmp_path) as server:
         server.ensure_started()
-        asyncio.run(check(Kubernetes(read_access(server.kubeconfig))))
+        asyncio.run(check(KubernetesClient(load_client_config(server.kubeconfig))))
     network.close()

@@ -13,15 +13,15 @@ from tests.support.services import ADDRESS, endpoint, node, service, slice_of
 from tests.support.tools import require
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.kubeconfig import read_access
-from decube.client.kubernetes.objects import Kubernetes, Resource
-from decube.client.kubernetes.sharing import SharedFollower
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.informer import Informer, SharedInformer
+from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.node_problems import NodeProblems
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
+from decube.parts.orchestrator.node_state.problems import NodeProblems
+from decube.parts.orchestrator.node_state.services import ServiceInformers
 from decube.parts.orchestrator.service_proxy.programs import remove_rules
 from decube.parts.orchestrator.service_proxy.running import ServiceProxy
-from decube.parts.orchestrator.services import ServiceObjects
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,10 +29,7 @@ if TYPE_CHECKING:
 
     from tests.support.pod_network import Pod
 
-    from decube.client.kubernetes.kubeconfig import Access
-
-SLICES = Resource("discovery.k8s.io/v1", "endpointslices")
-SERVICES = Resource("v1", "services")
+    from decube.client.kubernetes.kubeconfig import ClientConfig
 
 
 @pytest.fixture
@@ -53,20 +50,20 @@ async def wait_until_answered(client: Pod, expected: str) -> None:
             await asyncio.sleep(0.02)
 
 
-async def check(access: Access, machine: str, pods: list[Pod]) -> None:
+async def check(access: ClientConfig, machine: str, pods: list[Pod]) -> None:
     """Create a Service, let it lead to another pod, and remove its rules."""
-    api = Kubernetes(access)
-    await api.call("POST", Resource("v1", "nodes").path(), node("one", machine, "10.244.1.0/24"))
+    api = KubernetesClient(access)
+    await api.call("POST", NODES.path(), node("one", machine, "10.244.1.0/24"))
     await api.call("POST", SERVICES.path("default"), service())
     part = slice_of("web", endpoint(pods[0].address, "one"))
-    await api.call("POST", SLICES.path("default"), part)
-    objects = ServiceObjects(api)
-    nodes = SharedFollower(Follower(api, Resource("v1", "nodes")))
+    await api.call("POST", ENDPOINT_SLICES.path("default"), part)
+    objects = ServiceInformers(api)
+    nodes = SharedInformer(Informer(api, NODES))
     running = ServiceProxy(nodes, objects, "one", NodeProblems(), SystemClock())
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
     await wait_until_answered(pods[0], pods[0].address)
     part["endpoints"] = [endpoint(pods[1].address, "one")]
-    await api.call("PUT", SLICES.path("default", "web-a"), part)
+    await api.call("PUT", ENDPOINT_SLICES.path("default", "web-a"), part)
     await wait_until_answered(pods[0], pods[1].address)
     proxy.cancel()
     await asyncio.wait([proxy])
@@ -81,4 +78,4 @@ def test_the_proxy_follows_the_server(network: PodNetwork, tmp_path: Path) -> No
     machine, pods = network.machines[0], [network.add_pod(1, number) for number in (2, 3)]
     with machine.entered(), Orchestrator(tmp_path) as server:
         server.ensure_started()
-        asyncio.run(check(read_access(server.kubeconfig), machine.address, pods))
+        asyncio.run(check(load_client_config(server.kubeconfig), machine.address, pods))

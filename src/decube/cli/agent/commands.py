@@ -76,7 +76,7 @@ def agent(
         decube agent --server 10.0.0.1:6443 --token TOKEN
     """
     import_structlog()
-    from decube.client.kubernetes.kubeconfig import read_access
+    from decube.client.kubernetes.kubeconfig import load_client_config
     from decube.parts.orchestrator.agent.health import heartbeat_s_of, reported_of
     from decube.parts.orchestrator.agent.joining import join, use_server
     from decube.parts.orchestrator.agent.machine import own_address, own_name
@@ -94,7 +94,7 @@ def agent(
         use_server(server, name, file)
     if not (kubeconfig or file.exists()):
         file = own_kubeconfig(node)
-    access = read_access(file)
+    access = load_client_config(file)
     options = Options(
         name=name,
         address=_ipv4(ip) if ip else own_address(access.destination),

@@ -15,7 +15,8 @@ from decube.kit.addresses import Address
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
+
 
 _SERVERS = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
 app = App(name="nodes", help="Let machines join the cluster.", version_flags=[])
@@ -47,7 +48,7 @@ def create(
         decube nodes token create
         decube nodes token create --name worker-1 --ttl 10m
     """
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
 
     ttl_s = ttl_seconds(ttl)
     access = find_access(node, kubeconfig)
@@ -57,7 +58,7 @@ def create(
     address = server or (connect(node).address if to.base.endswith(MOUNT) else "")
 
     async def ask() -> tuple[dict[str, Any], str]:
-        api = Kubernetes(access)
+        api = KubernetesClient(access)
         try:
             body = {"node": name, "ttlSeconds": ttl_s}
             found: dict[str, Any] = await api.call("POST", "/decube/v1/node-tokens", body)
@@ -76,7 +77,7 @@ def create(
         print_object({**made, "command": command}, output)
 
 
-async def _address_for_others(api: "Kubernetes", used: Address) -> str:
+async def _address_for_others(api: "KubernetesClient", used: Address) -> str:
     """Return the address in use or, in place of loopback, one that a server announces."""
     if used.is_loopback:
         with suppress(DecubeError, LookupError, TypeError):

@@ -18,7 +18,7 @@ from decube.client.rest import DEFAULT_ADDRESS
 from decube.kit.errors import Denied, NotFound, Unauthenticated, Unimplemented, system_reason
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.kubeconfig import Access
+    from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.rest import RestClient
 
 MOUNT: Final = "/kubernetes"
@@ -55,20 +55,24 @@ class Connection(NamedTuple):
     owner_file: Path | None = None
 
 
-def find_access(server: Server, kubeconfig: Path | None = None) -> "Access":
+def find_access(server: Server, kubeconfig: Path | None = None) -> "ClientConfig":
     """Return the address of the Kubernetes API, and the credentials. Raises `DecubeError`."""
-    from decube.client.kubernetes.kubeconfig import Access, read_access, read_listed_access
+    from decube.client.kubernetes.kubeconfig import (
+        ClientConfig,
+        load_client_config,
+        load_merged_client_config,
+    )
 
     if kubeconfig is not None:
-        return read_access(kubeconfig.expanduser())
+        return load_client_config(kubeconfig.expanduser())
     if listed := listed_kubeconfigs(server):
-        return read_listed_access(listed)
+        return load_merged_client_config(listed)
     connection = connect(server)
     if connection.owner_file is not None:
-        return read_access(connection.owner_file)
+        return load_client_config(connection.owner_file)
     rest = connection.client.destination
     mounted = rest._replace(address=rest.address + MOUNT, base=rest.base + MOUNT)
-    return Access(mounted, connection.client.token, "default")
+    return ClientConfig(mounted, connection.client.token, "default")
 
 
 def listed_kubeconfigs(server: Server) -> str:

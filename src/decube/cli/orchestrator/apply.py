@@ -19,7 +19,8 @@ from decube.cli.output import print_line, print_object
 from decube.kit.errors import Conflict, DecubeError, NotFound
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
+
 
 app = App(name="apply", version_flags=[])
 _APPLY: Final = "application/apply-patch+yaml"
@@ -80,7 +81,7 @@ def apply(
     return cluster.run(work)
 
 
-async def read_or_none(api: "Kubernetes", path: str) -> dict[str, Any] | None:
+async def read_or_none(api: "KubernetesClient", path: str) -> dict[str, Any] | None:
     """Return an object, None if it does not exist."""
     try:
         found: dict[str, Any] = await api.call("GET", path)
@@ -90,7 +91,7 @@ async def read_or_none(api: "Kubernetes", path: str) -> dict[str, Any] | None:
 
 
 async def apply_one(
-    api: "Kubernetes", manifest: Manifest, *, force: bool, dry_run: bool
+    api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
 ) -> dict[str, Any]:
     """Apply one object, and return the result."""
     query = {"fieldManager": MANAGER, "fieldValidation": "Strict", "force": str(force).lower()}

@@ -13,9 +13,9 @@ from decube.kit.errors import NotFound
 
 if TYPE_CHECKING:
     from decube.cli.candidates import Typed
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import Kinds
-    from decube.client.kubernetes.kubeconfig import Access
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.kubeconfig import ClientConfig
 
 _TIMEOUT_S: Final = 1.0
 
@@ -38,11 +38,11 @@ def object_candidates(typed: "Typed") -> Iterator[tuple[str, str]]:
             yield found, ""
 
 
-async def _read(typed: "Typed", access: "Access") -> list[str]:
+async def _read(typed: "Typed", access: "ClientConfig") -> list[str]:
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import read_kinds
-    from decube.client.kubernetes.objects import Kubernetes
 
-    api = Kubernetes(access, timeout_s=_TIMEOUT_S)
+    api = KubernetesClient(access, timeout_s=_TIMEOUT_S)
     try:
         kinds = await read_kinds(api)
         namespace = typed.options.get("--namespace") or access.namespace
@@ -51,7 +51,9 @@ async def _read(typed: "Typed", access: "Access") -> list[str]:
         api.close()
 
 
-async def _names(api: "Kubernetes", kinds: "Kinds", typed: "Typed", namespace: str) -> list[str]:
+async def _names(
+    api: "KubernetesClient", kinds: "Kinds", typed: "Typed", namespace: str
+) -> list[str]:
     before = typed.arguments[2 if typed.arguments[0] == "rollout" else 1 :]
     kind_name, slash, _ = typed.current.partition("/")
     if typed.option == "--namespace":
@@ -61,7 +63,7 @@ async def _names(api: "Kubernetes", kinds: "Kinds", typed: "Typed", namespace: s
     elif not slash and before and "/" not in before[0]:
         kind_name = before[0]
     elif not slash:
-        return sorted({one.resource.plural for one in kinds if "list" in one.verbs})
+        return sorted({one.plural for one in kinds if "list" in one.verbs})
     try:
         (kind,) = kinds.named(kind_name)
     except (NotFound, ValueError):

@@ -13,9 +13,9 @@ from decube.cli.orchestrator.access import find_access
 from decube.client.rest import DEFAULT_ADDRESS
 
 if TYPE_CHECKING:
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import Kinds
-    from decube.client.kubernetes.kubeconfig import Access
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.kubeconfig import ClientConfig
 
 T = TypeVar("T")
 WideOutput = Annotated[Literal["table", "wide", "json", "yaml", "name"], OUTPUT]
@@ -36,7 +36,7 @@ AllNamespaces = Annotated[
 class Session:
     """A client of a cluster, and the namespace that is meant."""
 
-    api: "Kubernetes"
+    api: "KubernetesClient"
     namespace: str
 
     async def kinds(self) -> "Kinds":
@@ -62,7 +62,7 @@ class _Place(Credentials):
     ] = None
     address: Address = DEFAULT_ADDRESS
 
-    def access(self) -> "Access":
+    def access(self) -> "ClientConfig":
         """Return the address of the API, and the credentials. Raises `DecubeError`."""
         node = Node(
             cacert=self.cacert,
@@ -75,12 +75,12 @@ class _Place(Credentials):
 
     def call(self, work: Callable[[Session], Awaitable[T]], request_s: float) -> T:
         """Run a coroutine with a session, and return its result."""
-        from decube.client.kubernetes.objects import Kubernetes
+        from decube.client.kubernetes.client import KubernetesClient
 
         access = self.access()
 
         async def main() -> T:
-            api = Kubernetes(access, timeout_s=request_s)
+            api = KubernetesClient(access, timeout_s=request_s)
             try:
                 return await work(Session(api, self.namespace or access.namespace))
             finally:

@@ -21,7 +21,7 @@ from decube.cli.output import as_yaml, print_line, print_object
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Object
+    from decube.client.kubernetes.resource import Object
 
 app = App(name="describe", version_flags=[])
 _HIDDEN: Final = ("managedFields", "resourceVersion", "uid", "generation", "generateName")

@@ -16,7 +16,7 @@ from decube.kit.errors import Exhausted, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import Kind
-    from decube.client.kubernetes.objects import Object
+    from decube.client.kubernetes.resource import Object
 
 app = App(name="drain", version_flags=[])
 _LIMIT_S: Final = 600.0

@@ -9,7 +9,7 @@ from cyclopts import Parameter
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Object
+    from decube.client.kubernetes.resource import Object
 
 _MIRROR: Final = "kubernetes.io/config.mirror"
 _FINISHED: Final = ("Succeeded", "Failed")

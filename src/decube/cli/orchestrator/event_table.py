@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from decube.cli.table import print_table
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import Object
     from decube.client.kubernetes.tables import ObjectTable
 
 EventTable: TypeAlias = "ObjectTable"
@@ -17,9 +18,9 @@ def events_of(kind: str, name: str) -> dict[str, str]:
     return {"fieldSelector": f"involvedObject.kind={kind},involvedObject.name={name}"}
 
 
-async def read_events(api: "Kubernetes", namespace: str, query: dict[str, str]) -> EventTable:
+async def read_events(api: "KubernetesClient", namespace: str, query: dict[str, str]) -> EventTable:
     """Return the events of a namespace or of all, the newest last."""
-    from decube.client.kubernetes.objects import Resource
+    from decube.client.kubernetes.resource import Resource
     from decube.client.kubernetes.tables import read_table
 
     path = Resource("v1", "events").path(namespace)

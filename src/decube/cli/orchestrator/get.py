@@ -139,7 +139,7 @@ async def _print_tables(reading: Reading, targets: list[Target], look: Look) -> 
         printed += len(table.rows)
     if not printed and not reading.failures:
         is_one = len(targets) == 1
-        what = targets[0].kind.resource.plural if is_one else "objects of these types"
+        what = targets[0].kind.plural if is_one else "objects of these types"
         place = reading.namespace(targets[0])
         report(
             f"there are no {what}" + (f" in the namespace {place}" if place else ""),

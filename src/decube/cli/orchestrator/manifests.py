@@ -11,7 +11,7 @@ from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import Kind, Kinds
-    from decube.client.kubernetes.objects import Object
+    from decube.client.kubernetes.resource import Object
 
 Files = Annotated[
     tuple[Path, ...],

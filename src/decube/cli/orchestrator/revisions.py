@@ -6,7 +6,7 @@ from decube.kit.errors import NotFound
 
 if TYPE_CHECKING:
     from decube.cli.orchestrator.cluster import Session
-    from decube.client.kubernetes.objects import Object
+    from decube.client.kubernetes.resource import Object
 
 _NUMBER: Final = "deployment.kubernetes.io/revision"
 _CAUSE: Final = "kubernetes.io/change-cause"
@@ -24,7 +24,7 @@ class Revision(NamedTuple):
 
 async def read_revisions(session: "Session", item: "Object") -> list[Revision]:
     """Return the revisions of an object, the newest last."""
-    from decube.client.kubernetes.objects import Resource
+    from decube.client.kubernetes.resource import Resource
 
     is_deployment = item["kind"] == "Deployment"
     resource = Resource("apps/v1", "replicasets" if is_deployment else "controllerrevisions")

@@ -18,7 +18,7 @@ from decube.kit.errors import Invalid, NotFound
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import Kind
-    from decube.client.kubernetes.objects import Object
+    from decube.client.kubernetes.resource import Object
 
 app = App(name="rollout", help="Follow, restart and undo rollouts.", version_flags=[])
 _LIMIT_S: Final = 600.0
@@ -204,7 +204,7 @@ async def _objects(
     for kind, names in named_targets(await session.kinds(), resources):
         if kind.name not in _KINDS or kind.group != "apps":
             raise Invalid(
-                f"{kind.resource.plural} have no rollouts",
+                f"{kind.plural} have no rollouts",
                 hint="deployments, daemonsets and statefulsets have",
             )
         for name in names:

@@ -36,14 +36,15 @@ def scale(
         for kind, names in named_targets(await session.kinds(), resources):
             if "scale" not in kind.subresources:
                 raise Invalid(
-                    f"{kind.resource.plural} cannot be scaled",
+                    f"{kind.plural} cannot be scaled",
                     hint="deployments, replicasets and statefulsets can",
                 )
             for name in names:
-                path = kind.resource.path(session.namespace, name, "scale")
                 change = {"spec": {"replicas": replicas}}
                 try:
-                    found = await session.api.merge(path, change)
+                    found = await session.api.patch(
+                        kind.resource, session.namespace, name, change, "scale"
+                    )
                 except DecubeError as error:
                     codes.append(report_error(error))
                     continue

@@ -152,12 +152,12 @@ async def _try_out(
     objects: list[tuple[str, dict[str, Any]]],
     registered: Callable[[int], None],
 ) -> "Trial":
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import read_kinds
-    from decube.client.kubernetes.kubeconfig import read_access
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.kubeconfig import load_client_config
     from decube.parts.orchestrator.simulation.trial import try_out, wait_until_ready
 
-    api = Kubernetes(read_access(kubeconfig))
+    api = KubernetesClient(load_client_config(kubeconfig))
     await wait_until_ready(api)
     manifests = with_kinds(await read_kinds(api), objects, "", "default")
 

@@ -47,5 +47,5 @@ def named_targets(kinds: "Kinds", typed: Sequence[str]) -> list[Target]:
     targets = parse_targets(kinds, typed)
     for target in targets:
         if not target.names:
-            raise Invalid(f"name at least one of the {target.kind.resource.plural}")
+            raise Invalid(f"name at least one of the {target.kind.plural}")
     return targets

@@ -2,7 +2,8 @@
 
 from typing import Final, NamedTuple
 
-from decube.client.kubernetes.objects import Kubernetes, Object, Resource
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.resource import Object, Resource
 from decube.kit.errors import Invalid, NotFound
 from decube.parts.orchestrator.model.local_volumes import (
     DirectoryState,
@@ -64,7 +65,7 @@ class LocalVolume(NamedTuple):
         }
 
 
-async def read_inventory(api: Kubernetes) -> list[LocalVolume]:
+async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
     """Return all local volumes, by node and name. Raises `DecubeError`."""
     volumes, _ = await api.list(VOLUMES, {})
     nodes, _ = await api.list(_NODES, {})
@@ -84,7 +85,7 @@ async def read_inventory(api: Kubernetes) -> list[LocalVolume]:
     return sorted(found, key=lambda local: (local.node, local.name))
 
 
-async def find_volume(api: Kubernetes, name: str, node: str = "") -> LocalVolume:
+async def find_volume(api: KubernetesClient, name: str, node: str = "") -> LocalVolume:
     """Return the local volume with a name. Raises `DecubeError`."""
     inventory = await read_inventory(api)
     found = [local for local in inventory if local.name == name and node in ("", local.node)]

@@ -14,7 +14,8 @@ from decube.kit.errors import Conflict, Invalid, NotFound
 
 if TYPE_CHECKING:
     from decube.cli.orchestrator.volume_inventory import LocalVolume
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import Object
 
 Name = Annotated[str, Parameter(help="The volume, as `decube volumes list` shows it.")]
 OnNode = Annotated[str, Parameter(help="The node, if several have a directory with this name.")]
@@ -127,7 +128,7 @@ def remove(
                 "metadata": {"resourceVersion": local.volume["metadata"]["resourceVersion"]},
                 "spec": {"persistentVolumeReclaimPolicy": "Delete"},
             }
-            volume = await session.api.merge(path, change)
+            volume = await session.api.patch(VOLUMES, "", name, change)
         with suppress(NotFound):  # The new policy can have been enough.
             options = {"preconditions": {"uid": volume["metadata"]["uid"]}}
             await session.api.call("DELETE", path, options)
@@ -154,7 +155,7 @@ def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "tabl
         if local.status != "Missing":
             raise Conflict(f"the directory of {name} is not missing: its status is {local.status}")
         change = {"metadata": {"annotations": {STATE: str(DirectoryState.PENDING)}}}
-        await session.api.merge(VOLUMES.path(name=name), change)
+        await session.api.patch(VOLUMES, "", name, change)
 
     cluster.run(work)
     _print_result(name, "starts empty with its next pod", {}, output)
@@ -166,7 +167,7 @@ def _require_unbound(local: "LocalVolume") -> None:
         raise Conflict(text, hint="this command is for orphaned and released volumes")
 
 
-async def _bind(api: "Kubernetes", local: "LocalVolume", namespace: str, name: str) -> None:
+async def _bind(api: "KubernetesClient", local: "LocalVolume", namespace: str, name: str) -> None:
     """Reserve a volume for a claim, and create that. Both steps can be repeated."""
     from decube.cli.orchestrator.volume_inventory import CLAIMS, VOLUMES
 

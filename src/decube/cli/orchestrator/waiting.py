@@ -50,9 +50,9 @@ async def each_met(
 
 
 async def _met(session: Session, one: Awaited) -> None:
-    from decube.client.kubernetes.states import states
+    from decube.client.kubernetes.informer import watch_object
 
-    found = states(session.api, one.kind.resource, one.namespace, one.name)
+    found = watch_object(session.api, one.kind.resource, one.namespace, one.name)
     async with aclosing(found):
         async for item in found:
             if one.is_met(item):

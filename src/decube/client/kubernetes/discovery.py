@@ -5,13 +5,14 @@ from __future__ import annotations
 import difflib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.client.kubernetes.objects import Resource
+from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import NotFound
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import Object
 
 _ACCEPT: Final = (
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,"
@@ -34,6 +35,11 @@ class Kind(NamedTuple):
     def group(self) -> str:
         """The API group, "" for the core group."""
         return self.resource.api_version.rpartition("/")[0]
+
+    @property
+    def plural(self) -> str:
+        """The name of the resource: `deployments`."""
+        return self.resource.resource
 
     def reference(self, name: str) -> str:
         """Return the text with which a command names an object: `deployment.apps/web`."""
@@ -79,7 +85,7 @@ class Kinds:
         return iter(self._kinds)
 
 
-async def read_kinds(api: Kubernetes) -> Kinds:
+async def read_kinds(api: KubernetesClient) -> Kinds:
     """Ask a server for its kinds."""
     kinds = []
     for path in ("/api", "/apis"):

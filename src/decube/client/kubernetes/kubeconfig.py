@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _PROGRAMS: Final = ("exec", "auth-provider")
 
 
-class Access(NamedTuple):
+class ClientConfig(NamedTuple):
     """Where requests go, with which token, and the namespace that is meant without one."""
 
     destination: Destination
@@ -33,7 +33,7 @@ class Access(NamedTuple):
     namespace: str
 
 
-def read_access(file: Path, context: str = "") -> Access:
+def load_client_config(file: Path, context: str = "") -> ClientConfig:
     """Return the access of a context, by default the current one. Raises `Invalid`."""
     return _Merged(str(file), [(file, _read(file))]).access(context)
 
@@ -48,7 +48,7 @@ def read_cluster(file: Path) -> tuple[str, bytes]:
     return _Merged(str(file), [(file, _read(file))]).cluster()
 
 
-def read_listed_access(listed: str) -> Access:
+def load_merged_client_config(listed: str) -> ClientConfig:
     """Return the current access of the files in a value of `KUBECONFIG`. Raises `Invalid`.
 
     As in kubectl, missing files are skipped, and the first file that has a name defines it.
@@ -101,7 +101,7 @@ class _Merged:
         self._title = title
         self._contents = contents
 
-    def access(self, context: str) -> Access:
+    def access(self, context: str) -> ClientConfig:
         with self._failures():
             return self._access(self._context(context).fields)
 
@@ -125,7 +125,7 @@ class _Merged:
             cluster = self._entry("cluster", self._context("").fields.get("cluster", ""))
             return str(cluster.fields.get("server", "")), _pem(cluster, "certificate-authority")
 
-    def _access(self, context: Mapping[str, Any]) -> Access:
+    def _access(self, context: Mapping[str, Any]) -> ClientConfig:
         cluster = self._entry("cluster", context.get("cluster", ""))
         user = self._user(context)
         for program in _PROGRAMS:
@@ -142,7 +142,7 @@ class _Merged:
         token = str(user.fields.get("token") or "")
         if not token and user.fields.get("tokenFile"):
             token = read_text(user.file("tokenFile")).strip()
-        return Access(to, token, str(context.get("namespace") or "default"))
+        return ClientConfig(to, token, str(context.get("namespace") or "default"))
 
     def _user(self, context: Mapping[str, Any]) -> _Entry:
         return self._entry("user", context["user"]) if context.get("user") else _Entry({}, Path())
@@ -172,7 +172,7 @@ def _tls(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     certificate, key = _client_certificate(user)
     if certificate and key:
-        present(context, certificate, key)
+        load_client_certificate(context, certificate, key)
     return context
 
 
@@ -186,7 +186,7 @@ def _pem(entry: _Entry, field: str) -> bytes:
     return read_text(entry.file(field)).encode() if entry.fields.get(field) else b""
 
 
-def present(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
+def load_client_certificate(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
     """Let new connections present a certificate."""
     # OpenSSL's interface in Python reads them only from files.
     with ExitStack() as files:

@@ -1,28 +1,27 @@
-"""Reads tables: the server decides what people see of each kind."""
+"""Reads objects as a `Table`, whose columns the server chooses, as `kubectl get` does."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
-from urllib.parse import urlencode
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import Object
 
 TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
-_PAGE: Final = 500
 
 
 class Row(NamedTuple):
-    """The cells of an object, and the object, usually without more than its metadata."""
+    """A `TableRow`: the cells, and the object, which usually has only its metadata."""
 
     cells: list[Any]
     item: Object
 
 
 class ObjectTable(NamedTuple):
-    """Objects of one kind. Columns with a priority above 0 are for wide tables."""
+    """A `Table` of objects of one kind. Columns with a priority above 0 are for `-o wide`."""
 
     columns: list[str]
     priorities: list[int]
@@ -30,22 +29,18 @@ class ObjectTable(NamedTuple):
     version: str = ""
 
 
-async def read_table(api: Kubernetes, path: str, query: Mapping[str, str]) -> ObjectTable:
+async def read_table(api: KubernetesClient, path: str, query: Mapping[str, str]) -> ObjectTable:
     """Return all pages of a list, or one object, as a table."""
     table = ObjectTable([], [], [])
-    token = ""
-    while True:
-        asked = {**query, "limit": str(_PAGE), **({"continue": token} if token else {})}
-        page = await api.call("GET", f"{path}?{urlencode(asked)}", accept=TABLE)
+    async for page in api.pages(path, query, TABLE):
         if not table.columns:
-            table.columns.extend(one["name"] for one in page["columnDefinitions"])
-            table.priorities.extend(one.get("priority", 0) for one in page["columnDefinitions"])
+            definitions = page["columnDefinitions"]
+            table.columns.extend(column["name"] for column in definitions)
+            table.priorities.extend(column.get("priority", 0) for column in definitions)
         table.rows.extend(rows_of(page))
-        token = page["metadata"].get("continue", "")
-        if not token:
-            return table._replace(version=page["metadata"].get("resourceVersion", ""))
+    return table._replace(version=page["metadata"].get("resourceVersion", ""))
 
 
 def rows_of(page: Object) -> list[Row]:
-    """Return the rows of a Table."""
+    """Return the rows of a `Table`."""
     return [Row(row["cells"], row["object"]) for row in page.get("rows") or ()]

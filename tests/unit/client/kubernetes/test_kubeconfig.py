@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
-from decube.client.kubernetes.kubeconfig import read_access, read_listed_access
+from decube.client.kubernetes.kubeconfig import load_client_config, load_merged_client_config
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ def config(**user: Any) -> dict[str, Any]:  # noqa: ANN401 - what YAML holds
 def test_access_follows_from_the_current_context(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "config"
     file.write_bytes(yaml.safe_dump(config(token="t")).replace("\n", "\r\n").encode(encoding))  # noqa: S106 - no secret
-    access = read_access(file)
+    access = load_client_config(file)
     to = access.destination
     assert (to.host, to.port, to.base, to.context) == ("127.0.0.1", 6443, "/prefix", None)
     assert (access.token, access.namespace) == ("t", "team")
@@ -40,7 +40,7 @@ def test_access_follows_from_the_current_context(tmp_path: Path, encoding: str) 
 def test_a_token_file_is_relative_to_the_kubeconfig(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("from-file\n")
     (tmp_path / "config").write_text(yaml.safe_dump(config(tokenFile="token")))
-    assert read_access(tmp_path / "config").token == "from-file"  # noqa: S105 - no secret
+    assert load_client_config(tmp_path / "config").token == "from-file"  # noqa: S105 - no secret
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_what_cannot_be_used_is_named(
     if text is not None:
         file.write_text(text)
     with pytest.raises(Invalid, match=reason):
-        read_access(file, context)
+        load_client_config(file, context)
 
 
 def test_a_missing_file_of_a_kubeconfig_is_named(tmp_path: Path) -> None:
@@ -71,7 +71,7 @@ def test_a_missing_file_of_a_kubeconfig_is_named(tmp_path: Path) -> None:
     file = tmp_path / "config"
     file.write_text(yaml.safe_dump(config(tokenFile="moved")))
     with pytest.raises(Invalid, match=f"cannot read {tmp_path}/moved"):
-        read_access(file)
+        load_client_config(file)
 
 
 def test_listed_files_are_merged_as_by_kubectl(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_listed_files_are_merged_as_by_kubectl(tmp_path: Path) -> None:
     first.with_name("token").write_text("first\r\n")
     empty.touch()
     last.write_text(yaml.safe_dump(config(tokenFile="absent")))
-    found = read_listed_access(f"{tmp_path}/missing:{first}::{empty}:{last}")
+    found = load_merged_client_config(f"{tmp_path}/missing:{first}::{empty}:{last}")
     assert found.token == "first"  # noqa: S105 - no secret
     with pytest.raises(Invalid, match="KUBECONFIG names no file"):
-        read_listed_access(f"{tmp_path}/missing")
+        load_merged_client_config(f"{tmp_path}/missing")

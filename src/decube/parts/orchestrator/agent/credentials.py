@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.kubeconfig import present, read_client_certificate
+from decube.client.kubernetes.kubeconfig import load_client_certificate, read_client_certificate
 from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.errors import DecubeError, Unauthenticated
 from decube.model.timestamps import rfc3339
@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.joining import REJOIN, renew
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.client.kubernetes.kubeconfig import Access
+    from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.certificates import CertificateFacts
     from decube.kit.clock import Clock
 
@@ -33,7 +33,7 @@ _log = structlog.get_logger("decube.agent")
 class Credentials:
     """The certificate in a kubeconfig. With `node`, it is that node's, which renews it."""
 
-    def __init__(self, access: Access, file: Path, clock: Clock, *, node: str = "") -> None:
+    def __init__(self, access: ClientConfig, file: Path, clock: Clock, *, node: str = "") -> None:
         """Read the file. Raises `Invalid`."""
         self._access = access
         self._file = file
@@ -92,7 +92,7 @@ class Credentials:
         context = self._access.destination.context
         if context is None or not (certificate and key):
             return None
-        present(context, certificate, key)
+        load_client_certificate(context, certificate, key)
         return facts_of(read_certificates(certificate)[0])
 
     def _look(self) -> tuple[int, int] | None:

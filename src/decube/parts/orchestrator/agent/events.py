@@ -7,16 +7,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import DecubeError, NotFound
 from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.model.kinds import EVENTS
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import Object
 
-_EVENTS: Final = Resource("v1", "events")
 _WAITING_MAX: Final = 1_000
 _KNOWN_MAX: Final = 1_000
 _log = structlog.get_logger("decube.agent")
@@ -25,7 +24,7 @@ _log = structlog.get_logger("decube.agent")
 class Events:
     """Records events. One that repeats is counted in the first."""
 
-    def __init__(self, api: Kubernetes, clock: Clock, node: str) -> None:
+    def __init__(self, api: KubernetesClient, clock: Clock, node: str) -> None:
         self._api = api
         self._clock = clock
         self._node = node
@@ -87,14 +86,14 @@ class Events:
         if known := self._known.get(key):
             metadata = known["metadata"]
             count = {"count": known["count"] + 1, "lastTimestamp": event["lastTimestamp"]}
-            path = _EVENTS.path(metadata["namespace"], metadata["name"])
+            namespace, name = metadata["namespace"], metadata["name"]
             try:
-                self._known[key] = await self._api.merge(path, count)
+                self._known[key] = await self._api.patch(EVENTS, namespace, name, count)
             except NotFound:
                 del self._known[key]
             else:
                 return
         if len(self._known) >= _KNOWN_MAX:
             self._known.clear()
-        path = _EVENTS.path(event["metadata"]["namespace"])
+        path = EVENTS.path(event["metadata"]["namespace"])
         self._known[key] = await self._api.call("POST", path, event)

@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from decube.client.http_client import HttpClient, Request
-from decube.client.kubernetes.kubeconfig import Access, read_client_certificate, read_cluster
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import ClientConfig, read_client_certificate, read_cluster
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
-from decube.client.kubernetes.objects import Kubernetes
 from decube.client.rest import RestClient
 from decube.kit.addresses import Address
 from decube.kit.certificate_authority import Issued, key_pem
@@ -86,7 +86,7 @@ async def join(server: str, token: str, name: str, file: Path, now: datetime) ->
         )
     authority = await _fetch_authority(to, digest)
     trusted = ssl.create_default_context(cadata=authority.decode())
-    access = Access(to._replace(context=trusted), token, "")
+    access = ClientConfig(to._replace(context=trusted), token, "")
     await _request_certificate(access, authority, name, file, previous)
 
 
@@ -100,7 +100,7 @@ def use_server(server: str, name: str, file: Path) -> None:
         _write(file, kubeconfig(address, membership.authority, membership.client, user=name))
 
 
-async def renew(access: Access, name: str, file: Path) -> None:
+async def renew(access: ClientConfig, name: str, file: Path) -> None:
     """Replace the certificate in the file, for which it is the proof. Raises `DecubeError`."""
     await _request_certificate(access, _read_membership(file).authority, name, file, None)
 
@@ -122,14 +122,14 @@ async def _fetch_authority(to: Destination, digest: str) -> bytes:
 
 
 async def _request_certificate(
-    access: Access, authority: bytes, name: str, file: Path, previous: Issued | None
+    access: ClientConfig, authority: bytes, name: str, file: Path, previous: Issued | None
 ) -> None:
     """Write a kubeconfig with a new certificate. The key of a `previous` one proves the name."""
     key = _key_with_request(previous.private_key if previous else b"")
     body = {"node": name, "request": key.request}
     if previous:
         body["previous"] = previous.certificate.decode()
-    api = Kubernetes(access)
+    api = KubernetesClient(access)
     try:
         made = await api.call("POST", _CERTIFICATES, body)
     finally:

@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import structlog
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.objects import Kubernetes, Resource
-from decube.client.kubernetes.sharing import SharedFollower
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.containers.client import ContainerRuntime
 from decube.containers.own_containerd import OwnContainerd
 from decube.kit.clock import SystemClock
@@ -43,15 +42,16 @@ from decube.parts.orchestrator.agent.storage_limits import evict_beyond_limits
 from decube.parts.orchestrator.agent.streams.tasks import Tasks
 from decube.parts.orchestrator.agent.usage import report_usage
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
+from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS
 from decube.parts.orchestrator.model.version import GIT_VERSION
-from decube.parts.orchestrator.node_problems import NodeProblems
-from decube.parts.orchestrator.services import ServiceObjects
+from decube.parts.orchestrator.node_state.problems import NodeProblems
+from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.client.kubernetes.kubeconfig import Access
+    from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.options import Options
 
@@ -67,7 +67,7 @@ class _Task(NamedTuple):
     run: Work
 
 
-def run(access: Access, options: Options, ready: Callable[[], None]) -> int:
+def run(access: ClientConfig, options: Options, ready: Callable[[], None]) -> int:
     """Run the pods of this machine. Raises `DecubeError` if the start fails."""
     # Each decoded object has hundreds of parts, so the usual 700 would mean one for each object.
     gc.set_threshold(*GARBAGE)
@@ -78,16 +78,16 @@ def run(access: Access, options: Options, ready: Callable[[], None]) -> int:
     return 0
 
 
-async def _run(access: Access, options: Options, ready: Callable[[], None]) -> None:
+async def _run(access: ClientConfig, options: Options, ready: Callable[[], None]) -> None:
     servers, clock = Servers(access, options.data / "servers"), SystemClock()
     access = servers.access
     containerd = OwnContainerd(options.containerd)
     await containerd.ensure()
-    api, runtime = Kubernetes(access), ContainerRuntime(options.containerd)
+    api, runtime = KubernetesClient(access), ContainerRuntime(options.containerd)
     version = (await runtime.version()).replace(" ", "://", 1)
     machine = Machine(options.name, options.address, version, options.data)
     facts = Facts(options.logs, machine.memory_bytes, dns=(DNS_ADDRESS,))
-    objects = ServiceObjects(api)
+    objects = ServiceInformers(api)
     manifests = Manifests(options.static_pods, options.name, clock)
     problems, policies = NodeProblems(owns_network=is_free(options.cni)), None
     if problems.owns_network:
@@ -147,9 +147,9 @@ async def _run(access: Access, options: Options, ready: Callable[[], None]) -> N
         api.close()
 
 
-def _own_node(api: Kubernetes, name: str) -> SharedFollower:
+def _own_node(api: KubernetesClient, name: str) -> SharedInformer:
     selector = {"fieldSelector": f"metadata.name={name}"}
-    return SharedFollower(Follower(api, Resource("v1", "nodes"), selector))
+    return SharedInformer(Informer(api, NODES, selector))
 
 
 def _optional_work(
@@ -187,7 +187,7 @@ async def _run_together(work: Mapping[str, Work]) -> None:
             tasks.create_task(run_supervised(task), name=task.name)
 
 
-def _about(options: Options, version: str, access: Access) -> dict[str, Any]:
+def _about(options: Options, version: str, access: ClientConfig) -> dict[str, Any]:
     """Return what Mube's interface says about a node."""
     return {
         "node": options.name,

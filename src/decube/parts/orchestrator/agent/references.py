@@ -5,29 +5,32 @@ from __future__ import annotations
 import base64
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import NotFound, Unavailable
+from decube.parts.orchestrator.model.kinds import (
+    CONFIG_MAPS,
+    CSI_DRIVERS,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    RUNTIME_CLASSES,
+    SECRETS,
+    SERVICE_ACCOUNTS,
+    VOLUME_ATTACHMENTS,
+)
 from decube.parts.orchestrator.model.volumes import is_bound_to
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from datetime import datetime
 
-    from decube.client.kubernetes.objects import Kubernetes
-    from decube.client.kubernetes.sharing import SharedFollower
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import Object
 
 _SOURCES: Final = {
-    "configMap": Resource("v1", "configmaps"),
-    "secret": Resource("v1", "secrets"),
+    "configMap": CONFIG_MAPS,
+    "secret": SECRETS,
 }
-_ACCOUNTS: Final = Resource("v1", "serviceaccounts")
-_CLAIMS: Final = Resource("v1", "persistentvolumeclaims")
-_VOLUMES: Final = Resource("v1", "persistentvolumes")
-_DRIVERS: Final = Resource("storage.k8s.io/v1", "csidrivers")
-_ATTACHMENTS: Final = Resource("storage.k8s.io/v1", "volumeattachments")
-_RUNTIMES: Final = Resource("node.k8s.io/v1", "runtimeclasses")
 _TOKENS_MAX: Final = 10_000
 _RENEWED: Final = 0.8
 """The share of its time after which a token is replaced."""
@@ -56,8 +59,8 @@ class References:
 
     def __init__(
         self,
-        api: Kubernetes,
-        services: SharedFollower,
+        api: KubernetesClient,
+        services: SharedInformer,
         allocatable: Mapping[str, str],
         clock: Clock,
     ) -> None:
@@ -100,7 +103,7 @@ class References:
         spec = {"expirationSeconds": seconds, "boundObjectRef": about}
         if audience:
             spec["audiences"] = [audience]
-        path = _ACCOUNTS.path(metadata["namespace"], name, "token")
+        path = SERVICE_ACCOUNTS.path(metadata["namespace"], name, "token")
         made = await self._api.call("POST", path, {"spec": spec})
         token = Token(made["status"]["token"], made["status"]["expirationTimestamp"])
         if len(self._tokens) >= _TOKENS_MAX:
@@ -110,10 +113,10 @@ class References:
 
     async def claimed(self, namespace: str, claim: str) -> Claimed:
         """Return a claim with its persistent volume. Raises `DecubeError`."""
-        found = await self._api.call("GET", _CLAIMS.path(namespace, claim))
+        found = await self._api.call("GET", PERSISTENT_VOLUME_CLAIMS.path(namespace, claim))
         if not (name := found["spec"].get("volumeName")):
             raise Unavailable(f"the claim {claim} has no volume yet")
-        volume: Object = await self._api.call("GET", _VOLUMES.path(name=name))
+        volume: Object = await self._api.call("GET", PERSISTENT_VOLUMES.path(name=name))
         if not is_bound_to(volume, found):
             raise Unavailable(f"the volume {name} belongs to another claim than {claim}")
         return Claimed(found, volume)
@@ -126,20 +129,22 @@ class References:
         change: dict[str, Any] = {"capacity": {"storage": size}, "conditions": left or None}
         if "allocatedResourceStatuses" in status:
             change["allocatedResourceStatuses"] = {"storage": None}
-        path = _CLAIMS.path(metadata["namespace"], metadata["name"], "status")
         version = {"resourceVersion": metadata["resourceVersion"]}
-        await self._api.merge(path, {"metadata": version, "status": change})
+        patch = {"metadata": version, "status": change}
+        await self._api.patch(
+            PERSISTENT_VOLUME_CLAIMS, metadata["namespace"], metadata["name"], patch, "status"
+        )
 
     async def handler_of(self, pod: Object) -> str:
         """Return the handler of a pod's RuntimeClass, "" without one. Raises `DecubeError`."""
         if not (name := pod["spec"].get("runtimeClassName")):
             return ""
-        return str((await self._api.call("GET", _RUNTIMES.path(name=name)))["handler"])
+        return str((await self._api.call("GET", RUNTIME_CLASSES.path(name=name)))["handler"])
 
     async def csi_driver(self, name: str) -> Object | None:
         """Return what is known of a CSI driver. Not all have an object."""
         try:
-            found: Object = await self._api.call("GET", _DRIVERS.path(name=name))
+            found: Object = await self._api.call("GET", CSI_DRIVERS.path(name=name))
         except NotFound:
             return None
         return found
@@ -147,7 +152,7 @@ class References:
     async def attachment(self, name: str) -> Object:
         """Return the VolumeAttachment of a volume, an empty one if there is none yet."""
         try:
-            found: Object = await self._api.call("GET", _ATTACHMENTS.path(name=name))
+            found: Object = await self._api.call("GET", VOLUME_ATTACHMENTS.path(name=name))
         except NotFound:
             return {"metadata": {}}
         return found

@@ -8,26 +8,30 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from decube.client.kubernetes.node_leases import RENEWAL_S, ensure_lease, lease_of, renew
-from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
+from decube.parts.orchestrator.node_state.lease import (
+    RENEW_INTERVAL_S,
+    ensure_lease,
+    new_lease,
+    renew_lease,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.client.kubernetes.objects import Kubernetes
-    from decube.client.kubernetes.sharing import SharedFollower
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.informer import SharedInformer
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.machine import Machine
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.node_problems import NodeProblems, Problem
+    from decube.parts.orchestrator.node_state.problems import NodeProblems, Problem
 
-_NODES: Final = Resource("v1", "nodes")
 _LOOK_S: Final = 0.5
 """The time between looks while the container runtime has a problem, such as no network yet."""
 _STATUS_S: Final = 300.0
@@ -40,10 +44,10 @@ class Registration:
 
     def __init__(  # noqa: PLR0913 - what the agent decides
         self,
-        api: Kubernetes,
+        api: KubernetesClient,
         runtime: ContainerRuntime,
         machine: Machine,
-        nodes: SharedFollower,
+        nodes: SharedInformer,
         clock: Clock,
         *,
         problems: NodeProblems,
@@ -73,7 +77,7 @@ class Registration:
         status = self._status(await self._runtime_problems())
         node = {"metadata": metadata, "spec": {}, "status": status}
         try:
-            found: Object = await self._api.call("POST", _NODES.path(), node)
+            found: Object = await self._api.call("POST", NODES.path(), node)
         except AlreadyExists:
             found = await self._write_status(status)
         self._is_known = True
@@ -108,7 +112,7 @@ class Registration:
         await self._clock.sleep(_LOOK_S)
         if self._is_well:
             with suppress(TimeoutError):
-                async with asyncio.timeout(RENEWAL_S - _LOOK_S):
+                async with asyncio.timeout(RENEW_INTERVAL_S - _LOOK_S):
                     await self._problems.changed.wait()
         self._problems.changed.clear()
         for problem, message in self._problems.messages.items():
@@ -118,8 +122,8 @@ class Registration:
 
     async def _renew(self) -> None:
         name, now = self._machine.name, self._clock.now()
-        lease = self._lease or await ensure_lease(self._api, lease_of(name, now))
-        self._lease = await renew(self._api, lease, now)
+        lease = self._lease or await ensure_lease(self._api, new_lease(name, now))
+        self._lease = await renew_lease(self._api, lease, now)
 
     async def _report(self) -> None:
         """Write the status if something but its times has changed, or after five minutes.
@@ -175,7 +179,7 @@ class Registration:
             return {"RuntimeReady": f"the container runtime does not answer: {error.message}"}
 
     async def _write_status(self, status: Object) -> Object:
-        path = _NODES.path(name=self._machine.name, subresource="status")
+        path = NODES.path(name=self._machine.name, subresource="status")
         found: Object = await self._api.call(
             "PATCH",
             path,

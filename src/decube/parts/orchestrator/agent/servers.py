@@ -15,9 +15,9 @@ from decube.kit.errors import system_reason
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.client.kubernetes.kubeconfig import Access
-    from decube.client.kubernetes.objects import Object
-    from decube.parts.orchestrator.services import ServiceObjects
+    from decube.client.kubernetes.kubeconfig import ClientConfig
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 _SLICE: Final = ("default", "kubernetes")
 _PORT: Final = 443
@@ -30,7 +30,7 @@ class Servers:
     The file keeps them for the next start, when the server that the agent joined may be gone.
     """
 
-    def __init__(self, access: Access, file: Path) -> None:
+    def __init__(self, access: ClientConfig, file: Path) -> None:
         to = access.destination
         self._joined = Place(to.host, to.port or _PORT)
         self._file = file
@@ -38,7 +38,7 @@ class Servers:
         self.places = Places((self._joined, *_read(file)))
         self.access = access._replace(destination=to._replace(places=self.places))
 
-    async def follow(self, objects: ServiceObjects) -> None:
+    async def follow(self, objects: ServiceInformers) -> None:
         """Take over changes until cancelled."""
         async for changes in objects.slices.changes():
             for key, item in changes:

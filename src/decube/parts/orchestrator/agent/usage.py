@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from decube.client.kubernetes.objects import Resource
+from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.agent.memory import read_memory
 from decube.parts.orchestrator.agent.runtime.wanted import CONTAINER, NAME, NAMESPACE
@@ -16,7 +16,7 @@ from decube.parts.orchestrator.agent.runtime.wanted import CONTAINER, NAME, NAME
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import Use
     from decube.kit.clock import Clock
@@ -27,7 +27,9 @@ _NANO: Final = 10**9
 _log = structlog.get_logger("decube.agent")
 
 
-async def report_usage(api: Kubernetes, runtime: ContainerRuntime, name: str, clock: Clock) -> None:
+async def report_usage(
+    api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
+) -> None:
     """Report every 10 seconds. Ends if the API belongs to another control plane."""
     before: dict[str, Use] = {}
     busy_ns, since_s = _busy_ns(), clock.monotonic_s()

@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Invalid
 from decube.kit.portions import in_portions
 from decube.parts.orchestrator.dns.records import names_of
-from decube.parts.orchestrator.node_problems import DNS_DEGRADED, Problem
-from decube.parts.orchestrator.services import SlicesOfServices
+from decube.parts.orchestrator.node_state.problems import DNS_DEGRADED, Problem
+from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.following import Key
-    from decube.client.kubernetes.sharing import SharedFollower
+    from decube.client.kubernetes.informer import SharedInformer
     from decube.parts.orchestrator.dns.records import Names
     from decube.parts.orchestrator.dns.zone import Zone
-    from decube.parts.orchestrator.node_problems import NodeProblems
-    from decube.parts.orchestrator.services import ServiceObjects
+    from decube.parts.orchestrator.model.metadata import ObjectKey
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
+    from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 _AT_ONCE: Final = 50
 """Changes between which questions can wait."""
@@ -31,13 +31,13 @@ _NO_NAMES: Final = Problem(DNS_DEGRADED, "ServiceWithoutNames")
 class ClusterNames:
     """Follows services and their endpoints."""
 
-    def __init__(self, objects: ServiceObjects, zone: Zone, problems: NodeProblems) -> None:
+    def __init__(self, objects: ServiceInformers, zone: Zone, problems: NodeProblems) -> None:
         self._problems = problems
         self._invalid: dict[str, str] = {}
         self._zone = zone
         self._objects = objects
-        self._slices = SlicesOfServices()
-        self._unknown: set[SharedFollower] = {objects.services, objects.slices}
+        self._slices = EndpointSliceIndex()
+        self._unknown: set[SharedInformer] = {objects.services, objects.slices}
         self.complete = asyncio.Event()
         """Set when everything has been read once."""
 
@@ -47,7 +47,7 @@ class ClusterNames:
             tasks.create_task(self._follow(self._objects.services), name="dns-services")
             tasks.create_task(self._follow(self._objects.slices), name="dns-endpoints")
 
-    async def _follow(self, follower: SharedFollower) -> None:
+    async def _follow(self, follower: SharedInformer) -> None:
         async for changes in follower.changes():
             is_slice = follower is self._objects.slices
             async for portion in in_portions(changes, _AT_ONCE):
@@ -60,7 +60,7 @@ class ClusterNames:
                 self._zone.is_complete = True
                 self.complete.set()
 
-    def _update(self, key: Key) -> None:
+    def _update(self, key: ObjectKey) -> None:
         service = self._objects.services.objects.get(key)
         names: Names = {}
         title = f"Service {key[0]}/{key[1]}"

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.dns.messages import AAAA, CNAME, PTR, SRV, A, Rec
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from decube.client.kubernetes.objects import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 Names: TypeAlias = dict[bytes, tuple[Record, ...]]
 """Names with their records."""

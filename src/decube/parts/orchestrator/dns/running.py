@@ -14,7 +14,7 @@ from decube.parts.orchestrator.dns.following import ClusterNames
 from decube.parts.orchestrator.dns.forwarding import Forwarder
 from decube.parts.orchestrator.dns.serving import DatagramServer, StreamServer, listening_sockets
 from decube.parts.orchestrator.dns.zone import Zone
-from decube.parts.orchestrator.node_problems import DNS_DEGRADED, Problem
+from decube.parts.orchestrator.node_state.problems import DNS_DEGRADED, Problem
 
 if TYPE_CHECKING:
     import socket
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.dns.name_servers import NameServer
-    from decube.parts.orchestrator.node_problems import NodeProblems
-    from decube.parts.orchestrator.services import ServiceObjects
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
+    from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 _RETRY_S: Final = 2.0
 _NOT_LISTENING: Final = Problem(DNS_DEGRADED, "DNSNotListening")
@@ -39,7 +39,7 @@ class ClusterDns:
 
     def __init__(  # noqa: PLR0913 - what the agent decides
         self,
-        objects: ServiceObjects,
+        objects: ServiceInformers,
         address: str,
         port: int,
         upstreams: Callable[[], Sequence[NameServer]],

@@ -28,8 +28,8 @@ from decube.parts.orchestrator.dns.messages import (
 from decube.parts.orchestrator.dns.records import TTL_S, address_record
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.following import Key
     from decube.parts.orchestrator.dns.records import Names
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 _VERSION: Final = b"1.1.0"
 _TIMES: Final = struct.pack("!5I", 1, 7200, 1800, 86400, TTL_S)
@@ -46,7 +46,7 @@ class Zone:
         """Whether a name that is not here does not exist."""
         self._records: Names = {}
         self._below: dict[bytes, int] = {}
-        self._names: dict[Key, Names] = {}
+        self._names: dict[ObjectKey, Names] = {}
         self._pods = name_of("pod")[:-1] + self.domain
         server = name_of("ns.dns")[:-1] + self.domain
         start = server + name_of("hostmaster")[:-1] + self.domain + _TIMES
@@ -60,7 +60,7 @@ class Zone:
         }
         self.replace(_BUILT_IN, built_in)
 
-    def replace(self, key: Key, names: Names) -> None:
+    def replace(self, key: ObjectKey, names: Names) -> None:
         """Let a service have these names instead of its former ones."""
         for name, records in self._names.pop(key, {}).items():
             # Two services can have a pod's address in common.

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from functools import cache
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any, Final, Generic
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
-from typing_extensions import TypeVar
 
+from decube.client.kubernetes.resource import ObjectT_co, TypedResource
 from decube.parts.orchestrator.model import schema
 
 if TYPE_CHECKING:
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.custom.types import CustomType
 
-ObjectT_co = TypeVar("ObjectT_co", covariant=True, default=Any)
-"""The type of a kind's objects. A bare `ResourceKind` is any kind, also a custom one."""
 _ROOT: Final = "/decube/kubernetes/"
 # Pods are shared with the flat API. The newest version of a kind says how it is stored.
 _OTHER_ROOTS: Final = {
@@ -40,7 +38,7 @@ class Subresource:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class ResourceKind(Generic[ObjectT_co]):
+class ResourceKind(TypedResource[ObjectT_co]):
     """One kind in one version of its group. `resource` is its name in URLs, in the plural.
 
     A kind that users defined has a `custom` type, all others have theirs in the schema.

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.policies.types import Group
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.client.kubernetes.objects import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _FIELDS: Final = {"Ingress": ("ingress", "from", "saddr"), "Egress": ("egress", "to", "daddr")}
 _ANY: Final = "{}"

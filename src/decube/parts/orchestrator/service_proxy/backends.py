@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from decube.client.kubernetes.objects import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 
 class Backends(NamedTuple):

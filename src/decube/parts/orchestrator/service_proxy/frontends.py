@@ -14,7 +14,7 @@ from decube.parts.orchestrator.service_proxy.backends import Backends, backends_
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
-    from decube.client.kubernetes.objects import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 LOCAL_SERVICES: Final = frozenset({("default", "kubernetes"), ("kube-system", "kube-dns")})
 """The agent itself answers for these on each node."""

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.following import Change
+from decube.client.kubernetes.informer import Change
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.node_problems import PROXY_DEGRADED, Problem
+from decube.parts.orchestrator.node_state.problems import PROXY_DEGRADED, Problem
 from decube.parts.orchestrator.service_proxy.health_checks import HealthChecks
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
 from decube.parts.orchestrator.service_proxy.programs import has_nftables
@@ -20,10 +20,10 @@ from decube.parts.orchestrator.service_proxy.wanted import Wanted
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from decube.client.kubernetes.sharing import SharedFollower
+    from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.node_problems import NodeProblems
-    from decube.parts.orchestrator.services import ServiceObjects
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
+    from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 _OTHERS_PROXY: Final = "service.kubernetes.io/service-proxy-name"
 """A label of Services that another proxy serves."""
@@ -40,8 +40,8 @@ class ServiceProxy:
 
     def __init__(
         self,
-        nodes: SharedFollower,
-        objects: ServiceObjects,
+        nodes: SharedInformer,
+        objects: ServiceInformers,
         node: str,
         problems: NodeProblems,
         clock: Clock,
@@ -76,7 +76,7 @@ class ServiceProxy:
             self._health.close()
 
     async def _follow(
-        self, follower: SharedFollower, see: Callable[[Iterable[Change]], None]
+        self, follower: SharedInformer, see: Callable[[Iterable[Change]], None]
     ) -> None:
         is_first = True
         async for changes in follower.changes():

@@ -6,19 +6,19 @@ from collections import Counter, defaultdict
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 from decube.parts.orchestrator.service_proxy.frontends import (
     LOCAL_SERVICES,
     Node,
     frontends_of,
     validate_frontends,
 )
-from decube.parts.orchestrator.services import SlicesOfServices
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, KeysView
 
-    from decube.client.kubernetes.following import Change, Key
-    from decube.client.kubernetes.objects import Object
+    from decube.client.kubernetes.informer import Change
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.service_proxy.frontends import Frontend
 
 _SERVICES_AT_ONCE: Final = 500
@@ -32,17 +32,17 @@ class Wanted:
         self.frontends: dict[str, Frontend] = {}
         self.local: Counter[str] = Counter()
         """The addresses of this node's endpoints, and how many Services have each."""
-        self.health_ports: dict[Key, int] = {}
+        self.health_ports: dict[ObjectKey, int] = {}
         """The `healthCheckNodePort` of the Services that have one."""
-        self.invalid: dict[Key, str] = {}
+        self.invalid: dict[ObjectKey, str] = {}
         """The Services that are left out because of their content, with the reasons."""
-        self._local: dict[Key, set[str]] = {}
-        self._services: dict[Key, Object] = {}
-        self._slices = SlicesOfServices()
-        self._owners: dict[str, Key] = {}
-        self._rivals: defaultdict[str, set[Key]] = defaultdict(set)
-        self._addresses: dict[Key, tuple[str, ...]] = {}
-        self._outdated: dict[Key, None] = {}
+        self._local: dict[ObjectKey, set[str]] = {}
+        self._services: dict[ObjectKey, Object] = {}
+        self._slices = EndpointSliceIndex()
+        self._owners: dict[str, ObjectKey] = {}
+        self._rivals: defaultdict[str, set[ObjectKey]] = defaultdict(set)
+        self._addresses: dict[ObjectKey, tuple[str, ...]] = {}
+        self._outdated: dict[ObjectKey, None] = {}
 
     def see_services(self, changes: Iterable[Change]) -> None:
         """Take over changes of Services."""
@@ -87,7 +87,7 @@ class Wanted:
                 self.node = node
                 self._outdated.update(dict.fromkeys(self._services))
 
-    def ready_here(self, key: Key) -> int:
+    def ready_here(self, key: ObjectKey) -> int:
         """Return the number of ready endpoints that a Service has on this node."""
         return len(
             {
@@ -99,7 +99,7 @@ class Wanted:
             }
         )
 
-    def owner_of(self, address: str) -> Key:
+    def owner_of(self, address: str) -> ObjectKey:
         """Return the Service that has an address of `frontends`."""
         return self._owners[address]
 
@@ -119,17 +119,17 @@ class Wanted:
             self._plan(key, changed)
         return changed.keys()
 
-    def _set_local(self, key: Key, addresses: set[str]) -> None:
+    def _set_local(self, key: ObjectKey, addresses: set[str]) -> None:
         """Note the endpoints that a Service has on this node."""
         self.local.subtract(self._local.pop(key, ()))
         if addresses:
             self._local[key] = addresses
             self.local.update(addresses)
 
-    def _age(self, key: Key) -> tuple[str, Key]:
+    def _age(self, key: ObjectKey) -> tuple[str, ObjectKey]:
         return self._services[key]["metadata"].get("creationTimestamp", ""), key
 
-    def _frontends_of(self, key: Key) -> tuple[dict[str, Frontend], set[str]]:
+    def _frontends_of(self, key: ObjectKey) -> tuple[dict[str, Frontend], set[str]]:
         """Return what `frontends_of` does, and nothing for a Service that cannot become rules."""
         self.invalid.pop(key, None)
         try:
@@ -143,7 +143,7 @@ class Wanted:
             return wanted, local
         return {}, set()
 
-    def _plan(self, key: Key, changed: dict[str, None]) -> None:
+    def _plan(self, key: ObjectKey, changed: dict[str, None]) -> None:
         wanted, local = self._frontends_of(key)
         if local or key in self._local:
             self._set_local(key, local)

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.client.kubernetes.following import Key
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
 
 _ALL: Final = "0.0.0.0"  # noqa: S104 - in a comparison
 _Port = tuple[int, str, int]
@@ -30,10 +29,10 @@ class HostPorts:
     """Pods by the ports that they have, with the address of each port."""
 
     def __init__(self) -> None:
-        self._users: dict[_Port, dict[Key, str]] = defaultdict(dict)
-        self._ports: dict[Key, list[_Port]] = {}
+        self._users: dict[_Port, dict[ObjectKey, str]] = defaultdict(dict)
+        self._ports: dict[ObjectKey, list[_Port]] = {}
 
-    def claim(self, node: int, key: Key, pod: Object) -> bool:
+    def claim(self, node: int, key: ObjectKey, pod: Object) -> bool:
         """Give a pod its ports, and return whether no other one has them."""
         if key in self._ports:
             return True
@@ -48,7 +47,7 @@ class HostPorts:
             self._ports[key] = list(wanted)
         return True
 
-    def release(self, key: Key) -> None:
+    def release(self, key: ObjectKey) -> None:
         """Forget a pod that has ended."""
         for port in self._ports.pop(key, ()):
             del self._users[port][key]

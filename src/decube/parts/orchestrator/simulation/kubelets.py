@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.pods import PODS, delete_stopped, write_status
+from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod, patch_pod_status
 from decube.parts.orchestrator.simulation.addresses import Addresses
 from decube.parts.orchestrator.simulation.host_ports import REFUSED, HostPorts
 from decube.parts.orchestrator.simulation.nodes import host_address
@@ -25,9 +26,10 @@ from decube.parts.orchestrator.simulation.statuses import Host
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.client.kubernetes.following import Change, Key
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.informer import Change
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
 
 
 _RETRY_S: Final = 1.0
@@ -39,18 +41,18 @@ _log = structlog.get_logger("decube.simulation")
 class Kubelets:
     """The agents of simulated nodes, which have numbers by name."""
 
-    def __init__(self, api: Kubernetes, clock: Clock, nodes: Mapping[str, int]) -> None:
+    def __init__(self, api: KubernetesClient, clock: Clock, nodes: Mapping[str, int]) -> None:
         self._api = api
         self._clock = clock
         self._nodes = nodes
-        self._pods = Follower(api, PODS, {"fieldSelector": "spec.nodeName!="})
+        self._pods = Informer(api, PODS, {"fieldSelector": "spec.nodeName!="})
         self._addresses = Addresses()
         self._ports = HostPorts()
-        self._places: dict[Key, int] = {}
-        self._due: dict[Key, float] = {}
-        self._order: list[tuple[float, Key]] = []
+        self._places: dict[ObjectKey, int] = {}
+        self._due: dict[ObjectKey, float] = {}
+        self._order: list[tuple[float, ObjectKey]] = []
         self._changed = asyncio.Event()
-        self._ready: asyncio.Queue[Key] = asyncio.Queue(_AT_ONCE_MAX)
+        self._ready: asyncio.Queue[ObjectKey] = asyncio.Queue(_AT_ONCE_MAX)
 
     async def run(self) -> None:
         """Run pods until cancelled. Raises `Unauthenticated`."""
@@ -92,7 +94,7 @@ class Kubelets:
             self._ports.claim(node, key, pod)
         self._set_due(key, 0.0)
 
-    def _set_due(self, key: Key, after_s: float) -> None:
+    def _set_due(self, key: ObjectKey, after_s: float) -> None:
         self._due[key] = due = self._clock.monotonic_s() + after_s
         heapq.heappush(self._order, (due, key))
         self._changed.set()
@@ -117,7 +119,7 @@ class Kubelets:
         while True:
             await self._advance(await self._ready.get())
 
-    async def _advance(self, key: Key) -> None:
+    async def _advance(self, key: ObjectKey) -> None:
         """Let a pod do what it does now."""
         pod, node = self._pods.objects.get(key), self._places.get(key)
         if pod is None or node is None:
@@ -144,9 +146,9 @@ class Kubelets:
     async def _write(self, before: Object, pod: Object) -> None:
         """Write the new status of a pod, or delete it when it has stopped."""
         if pod["metadata"].get("deletionGracePeriodSeconds") == 0:
-            await delete_stopped(self._api, pod)
+            await delete_terminated_pod(self._api, pod)
         else:
-            await write_status(self._api, before, pod["status"], ("uid", "resourceVersion"))
+            await patch_pod_status(self._api, before, pod["status"], ("uid", "resourceVersion"))
 
 
 def _has_containers(pod: Object | None) -> bool:

@@ -6,15 +6,16 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.objects import Resource
+from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.simulation.consumption import reports_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.metadata import Object
 
 REPORTS: Final = Resource("metrics.decube.io/v1", "nodereports")
 _PERIOD_S: Final = 10.0
@@ -24,7 +25,7 @@ _log = structlog.get_logger("decube.simulation")
 
 
 async def report_usage(
-    api: Kubernetes, clock: Clock, nodes: Sequence[str], pods: Callable[[], Iterable[Object]]
+    api: KubernetesClient, clock: Clock, nodes: Sequence[str], pods: Callable[[], Iterable[Object]]
 ) -> None:
     """Report every 10 seconds. Ends if the API belongs to another control plane."""
     while True:

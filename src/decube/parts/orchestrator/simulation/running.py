@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.node_leases import (
-    RENEWAL_S,
-    VALID_S,
-    ensure_lease,
-    lease_of,
-    lease_path,
-    renew,
-)
-from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unavailable
+from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.node_state.lease import (
+    LEASE_DURATION_S,
+    RENEW_INTERVAL_S,
+    ensure_lease,
+    lease_path,
+    new_lease,
+    renew_lease,
+)
 from decube.parts.orchestrator.simulation.kubelets import Kubelets
 from decube.parts.orchestrator.simulation.nodes import (
     NodeShape,
@@ -30,10 +30,10 @@ from decube.parts.orchestrator.simulation.volumes import provide_volumes
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.metadata import Object
 
-NODES: Final = Resource("v1", "nodes")
 _AT_ONCE: Final = 32
 _log = structlog.get_logger("decube.simulation")
 
@@ -41,7 +41,7 @@ _log = structlog.get_logger("decube.simulation")
 class SimulatedNodes:
     """Nodes that register, renew their leases, and pretend to run pods."""
 
-    def __init__(self, api: Kubernetes, clock: Clock, shape: NodeShape, count: int) -> None:
+    def __init__(self, api: KubernetesClient, clock: Clock, shape: NodeShape, count: int) -> None:
         self._api = api
         self._clock = clock
         self._shape = shape
@@ -81,7 +81,7 @@ class SimulatedNodes:
         except AlreadyExists:
             node = await self._report(name, number)
         owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"]}
-        self._leases[name] = await ensure_lease(self._api, lease_of(name, now, owner))
+        self._leases[name] = await ensure_lease(self._api, new_lease(name, now, owner))
         self._renewed_s[name] = self._clock.monotonic_s()
 
     async def _report(self, name: str, number: int) -> Object:
@@ -99,7 +99,9 @@ class SimulatedNodes:
         while True:
             for start in range(0, len(names), _AT_ONCE):
                 part = names[start : start + _AT_ONCE]
-                pause = asyncio.create_task(self._clock.sleep(RENEWAL_S * len(part) / len(names)))
+                pause = asyncio.create_task(
+                    self._clock.sleep(RENEW_INTERVAL_S * len(part) / len(names))
+                )
                 await asyncio.gather(*map(self._renew, part))
                 await pause
 
@@ -108,10 +110,10 @@ class SimulatedNodes:
         try:
             if name in self._outdated:
                 self._leases[name] = await self._api.call("GET", lease_path(name))
-            self._leases[name] = await renew(self._api, self._leases[name], self._clock.now())
+            self._leases[name] = await renew_lease(self._api, self._leases[name], self._clock.now())
             self._outdated.discard(name)
             now_s = self._clock.monotonic_s()
-            if now_s - self._renewed_s[name] > VALID_S:
+            if now_s - self._renewed_s[name] > LEASE_DURATION_S:
                 # The cluster has given the node up.
                 await self._report(name, self._names[name])
             self._renewed_s[name] = now_s

@@ -6,17 +6,17 @@ import asyncio
 import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.pods import PODS
+from decube.client.kubernetes.informer import Informer
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.simulation.running import NODES, SimulatedNodes
+from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.simulation.running import SimulatedNodes
 from decube.parts.orchestrator.simulation.usage import Usage, reason_of, usage_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.parts.orchestrator.simulation.nodes import NodeShape
 
 _QUIET_S: Final = 2.0
@@ -31,7 +31,7 @@ class Trial(NamedTuple):
     seconds: float
 
 
-async def wait_until_ready(api: Kubernetes) -> None:
+async def wait_until_ready(api: KubernetesClient) -> None:
     """Wait until a new server has its first objects."""
     while True:
         try:
@@ -43,7 +43,7 @@ async def wait_until_ready(api: Kubernetes) -> None:
 
 
 async def try_out(
-    api: Kubernetes,
+    api: KubernetesClient,
     shape: NodeShape,
     count: int,
     create: Callable[[], Awaitable[None]],
@@ -54,7 +54,7 @@ async def try_out(
     await nodes.register(registered)
     running = asyncio.create_task(nodes.run(), name="simulated-nodes")
     try:
-        pods, begun_s = Follower(api, PODS), time.monotonic()
+        pods, begun_s = Informer(api, PODS), time.monotonic()
         await create()
         changed_s = await _settled(pods)
         found, _ = await api.list(NODES, {})
@@ -64,7 +64,7 @@ async def try_out(
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def _settled(pods: Follower) -> float:
+async def _settled(pods: Informer) -> float:
     """Return the time of the last change, when nothing has changed for a while."""
     changed_s = time.monotonic()
 
@@ -84,7 +84,7 @@ async def _settled(pods: Follower) -> float:
     return changed_s
 
 
-def _has_starting(pods: Follower) -> bool:
+def _has_starting(pods: Informer) -> bool:
     """Return whether a pod has neither started nor been refused."""
     return any(
         pod["status"].get("phase") == "Pending" and not reason_of(pod)

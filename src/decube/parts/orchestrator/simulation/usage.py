@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.client.kubernetes.objects import Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 RESOURCES: Final = (CPU, MEMORY, POD_COUNT)
 _ENDED: Final = ("Succeeded", "Failed")

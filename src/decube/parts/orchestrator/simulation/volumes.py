@@ -11,9 +11,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.objects import Resource
+from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unauthenticated
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    STORAGE_CLASSES,
+)
 from decube.parts.orchestrator.model.volumes import (
     awaits_provisioner,
     provisioned_volume,
@@ -24,12 +28,11 @@ from decube.parts.orchestrator.model.volumes import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.client.kubernetes.objects import Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import TypedResource
+    from decube.parts.orchestrator.model.metadata import Object
 
 PROVISIONER: Final = "simulation.decube.io/volumes"
-CLASSES: Final = Resource("storage.k8s.io/v1", "storageclasses")
-CLAIMS: Final = Resource("v1", "persistentvolumeclaims")
-VOLUMES: Final = Resource("v1", "persistentvolumes")
 _CLASS: Final = {
     "apiVersion": "storage.k8s.io/v1",
     "kind": "StorageClass",
@@ -44,25 +47,25 @@ _CLASS: Final = {
 _log = structlog.get_logger("decube.simulation")
 
 
-async def provide_volumes(api: Kubernetes) -> None:
+async def provide_volumes(api: KubernetesClient) -> None:
     """Make and delete volumes until cancelled. Raises `Unauthenticated`."""
     await _try(_ensure_class(api))
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(_follow(api, CLAIMS, _make), name="simulated-claims")
-        tasks.create_task(_follow(api, VOLUMES, _delete), name="simulated-volumes")
+        tasks.create_task(_follow(api, PERSISTENT_VOLUME_CLAIMS, _make), name="simulated-claims")
+        tasks.create_task(_follow(api, PERSISTENT_VOLUMES, _delete), name="simulated-volumes")
 
 
-async def _ensure_class(api: Kubernetes) -> None:
-    classes, _ = await api.list(CLASSES, {})
+async def _ensure_class(api: KubernetesClient) -> None:
+    classes, _ = await api.list(STORAGE_CLASSES, {})
     if not classes:
-        await api.call("POST", CLASSES.path(), _CLASS)
+        await api.call("POST", STORAGE_CLASSES.path(), _CLASS)
 
 
 async def _follow(
-    api: Kubernetes, resource: Resource, request_of: Callable[[Object], Request | None]
+    api: KubernetesClient, resource: TypedResource, request_of: Callable[[Object], Request | None]
 ) -> None:
     """Send the request that follows from each changed object."""
-    async for changes in Follower(api, resource).changes():
+    async for changes in Informer(api, resource).changes():
         for change in changes:
             request = change.object and request_of(change.object)
             if request:
@@ -94,11 +97,11 @@ def _make(claim: Object) -> Request | None:
         "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
     }
     names = {"apiVersion": "v1", "kind": "PersistentVolume"}
-    return "POST", VOLUMES.path(), names | provisioned_volume(claim, PROVISIONER, source)
+    return "POST", PERSISTENT_VOLUMES.path(), names | provisioned_volume(claim, PROVISIONER, source)
 
 
 def _delete(volume: Object) -> Request | None:
     """Return the request that deletes a volume whose claim is gone."""
     if not should_delete_volume(volume, PROVISIONER):
         return None
-    return "DELETE", VOLUMES.path(name=volume["metadata"]["name"]), None
+    return "DELETE", PERSISTENT_VOLUMES.path(name=volume["metadata"]["name"]), None

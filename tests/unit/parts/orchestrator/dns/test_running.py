@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from decube.client.kubernetes.kubeconfig import Access
-from decube.client.kubernetes.objects import Kubernetes
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import ClientConfig
 from decube.client.rest import Destination
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.name_servers import NameServer, read_name_servers
 from decube.parts.orchestrator.dns.running import ClusterDns
-from decube.parts.orchestrator.node_problems import NodeProblems
-from decube.parts.orchestrator.services import ServiceObjects
+from decube.parts.orchestrator.node_state.problems import NodeProblems
+from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 
 async def test_it_never_asks_itself() -> None:
     """The machine can use the cluster's names too, and then its file has this server."""
-    api = Kubernetes(Access(Destination("", "127.0.0.1", 1, "", None, None), "", ""))
-    objects = ServiceObjects(api)
+    api = KubernetesClient(ClientConfig(Destination("", "127.0.0.1", 1, "", None, None), "", ""))
+    objects = ServiceInformers(api)
     for own, text in (("10.96.0.10", "10.96.0.10"), ("fd00::a", "FD00:0::A")):
         upstreams = read_name_servers(f"nameserver {text}\nnameserver 192.0.2.1")
         server = ClusterDns(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from tests.support.services import ADDRESS, changes, endpoint, node, service, slice_of
 
-from decube.client.kubernetes.following import Change
+from decube.client.kubernetes.informer import Change
 from decube.parts.orchestrator.service_proxy.frontends import Frontend, spread
 from decube.parts.orchestrator.service_proxy.wanted import Wanted
 

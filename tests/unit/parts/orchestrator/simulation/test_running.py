@@ -4,41 +4,39 @@ from __future__ import annotations
 
 import asyncio
 import copy
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any
 
 from tests.support.waiting import wait_until_asleep
 
+from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.simulation.nodes import NodeShape
 from decube.parts.orchestrator.simulation.running import SimulatedNodes
 
-if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Kubernetes
 
-
-class Api:
+class Api(KubernetesClient):
     """An API that keeps what it gets, and has the paths of all writes."""
 
     def __init__(self) -> None:
         self.objects: dict[str, Any] = {}
         self.writes: list[str] = []
 
-    async def call(self, method: str, path: str, item: Any = None) -> Any:  # noqa: ANN401
+    async def call(self, method: str, path: str, body: Any = None, **_: str) -> Any:  # noqa: ANN401
         """Serve a request."""
         if method == "GET":
             return copy.deepcopy(self.objects[path])
         self.writes.append(f"{method} {path.rpartition('/')[2]}")
         if method == "POST":
-            path, item = f"{path}/{item['metadata']['name']}", copy.deepcopy(item)
-            item["metadata"]["uid"] = "1"
-        self.objects[path] = item
-        return item
+            path, body = f"{path}/{body['metadata']['name']}", copy.deepcopy(body)
+            body["metadata"]["uid"] = "1"
+        self.objects[path] = body
+        return body
 
 
 async def test_a_node_reports_again_after_a_long_silence() -> None:
     """A node that renewed its lease too late was unreachable until the simulation ended."""
     api, clock = Api(), ManualClock()
-    nodes = SimulatedNodes(cast("Kubernetes", api), clock, NodeShape(), 1)
+    nodes = SimulatedNodes(api, clock, NodeShape(), 1)
     await nodes.register()
     await clock.advance(41)  # as long as others register
     renewing = asyncio.create_task(nodes._renew_leases())

@@ -8,25 +8,23 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import NotFound
+from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.parts.orchestrator.model.metadata import Object
     from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
-_NODES: Final = Resource("v1", "nodes")
-_CSI_NODES: Final = Resource("storage.k8s.io/v1", "csinodes")
 _COUNT_MAX: Final = 2**31 - 1
 
 
 class NodeObjects:
     """The objects of one node. What has not changed is not written again."""
 
-    def __init__(self, api: Kubernetes, name: str) -> None:
+    def __init__(self, api: KubernetesClient, name: str) -> None:
         self._api = api
         self._name = name
         self._drivers: list[Object] | None = None
@@ -37,7 +35,7 @@ class NodeObjects:
         drivers = [_driver(name, about) for name, about in sorted(nodes.items())]
         if drivers == self._drivers:
             return
-        node = await self._api.call("GET", _NODES.path(name=self._name))
+        node = await self._api.call("GET", NODES.path(name=self._name))
         labels = {
             name: value
             for about in nodes.values()
@@ -45,12 +43,12 @@ class NodeObjects:
         }
         if not labels.items() <= node["metadata"].get("labels", {}).items():
             change = {"metadata": {"labels": labels}}
-            await self._api.merge(_NODES.path(name=self._name), change)
+            await self._api.patch(NODES, "", self._name, change)
         await self._write_csi_node(node, drivers)
         self._drivers = drivers
 
     async def _write_csi_node(self, node: Object, drivers: list[Object]) -> None:
-        path = _CSI_NODES.path(name=self._name)
+        path = CSI_NODES.path(name=self._name)
         try:
             found = await self._api.call("GET", path)
         except NotFound:
@@ -63,16 +61,15 @@ class NodeObjects:
         if found is None:
             metadata = {"name": self._name, "ownerReferences": [owner]}
             item = {"metadata": metadata, "spec": {"drivers": drivers}}
-            await self._api.call("POST", _CSI_NODES.path(), item)
+            await self._api.call("POST", CSI_NODES.path(), item)
         elif (found["spec"].get("drivers") or []) != drivers:
             await self._api.call("PUT", path, {**found, "spec": {"drivers": drivers}})
 
     async def write_in_use(self, volumes: list[str]) -> None:
         """Write which attached volumes are mounted. Raises `DecubeError`."""
         if volumes != self._in_use:
-            path = _NODES.path(name=self._name, subresource="status")
             change = {"status": {"volumesInUse": volumes or None}}
-            await self._api.merge(path, change)
+            await self._api.patch(NODES, "", self._name, change, "status")
             self._in_use = volumes
 
 

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.agent.csi.volumes import CsiVolumes
 from decube.parts.orchestrator.agent.mounts import share_mounts
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.options import Options
     from decube.parts.orchestrator.agent.references import References
@@ -26,7 +26,7 @@ class Csi:
     """The drivers of a node, and their volumes."""
 
     def __init__(
-        self, api: Kubernetes, references: References, options: Options, clock: Clock
+        self, api: KubernetesClient, references: References, options: Options, clock: Clock
     ) -> None:
         places, objects = Places(options.kubelet), NodeObjects(api, options.name)
         places.create()

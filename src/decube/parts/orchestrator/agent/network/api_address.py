@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import system_reason
 from decube.parts.orchestrator.model.networks import API_ADDRESS
-from decube.parts.orchestrator.node_problems import NETWORK_DEGRADED, Problem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, Problem
 from decube.parts.orchestrator.service_proxy.relays import Relays
 
 if TYPE_CHECKING:
     from decube.client.places import Places
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.node_problems import NodeProblems
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
 
 API_PORT: Final = 443
 _RETRY_S: Final = 2.0

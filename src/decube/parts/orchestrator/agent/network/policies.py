@@ -13,8 +13,7 @@ import msgspec
 import structlog
 
 from decube.client.http_client import HttpClient
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.objects import Resource
+from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.network.policy_plan import (
@@ -24,22 +23,22 @@ from decube.parts.orchestrator.agent.network.policy_plan import (
 )
 from decube.parts.orchestrator.agent.network.policy_rules import PolicyRules
 from decube.parts.orchestrator.agent.runtime.wanted import UID
-from decube.parts.orchestrator.node_problems import POLICY_DEGRADED, Problem
+from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES
+from decube.parts.orchestrator.node_state.problems import POLICY_DEGRADED, Problem
 from decube.parts.orchestrator.policies.types import Changes
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.client.kubernetes.kubeconfig import Access
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policy_plan import Policy
     from decube.parts.orchestrator.agent.network.policy_rules import Wanted
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.node_problems import NodeProblems
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
 
-_POLICIES: Final = Resource("networking.k8s.io/v1", "networkpolicies")
 _SILENCE_S_MAX: Final = 45.0
 _CHECK_S: Final = 10.0
 _OK: Final = 200
@@ -58,8 +57,8 @@ class Policies:
 
     def __init__(  # noqa: PLR0913 - what the agent decides
         self,
-        api: Kubernetes,
-        access: Access,
+        api: KubernetesClient,
+        access: ClientConfig,
         runtime: ContainerRuntime,
         name: str,
         clock: Clock,
@@ -71,7 +70,7 @@ class Policies:
         self._runtime = runtime
         self._clock = clock
         self._path = f"/decube/v1/agents/{name}/policy-addresses"
-        self._followed = Follower(api, _POLICIES)
+        self._followed = Informer(api, NETWORK_POLICIES)
         self._policies: dict[tuple[str, str], Policy] = {}
         self._pods: dict[str, LocalPod] = {}
         self._rules = PolicyRules()

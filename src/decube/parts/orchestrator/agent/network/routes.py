@@ -7,21 +7,20 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING, Final
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.objects import Resource
+from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.node_problems import NETWORK_DEGRADED, Problem
+from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.paths import Paths
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.node_problems import NodeProblems
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
 
-_NODES: Final = Resource("v1", "nodes")
 _CHECK_S: Final = 10.0
 _NO_ROUTES: Final = Problem(NETWORK_DEGRADED, "RoutesFailed")
 _NO_ADDRESS: Final = Problem(NETWORK_DEGRADED, "NodeAddressInvalid")
@@ -31,10 +30,10 @@ class Routes:
     """Follows the nodes for one of them."""
 
     def __init__(
-        self, api: Kubernetes, name: str, paths: Paths, problems: NodeProblems, clock: Clock
+        self, api: KubernetesClient, name: str, paths: Paths, problems: NodeProblems, clock: Clock
     ) -> None:
         self._name = name
-        self._nodes = Follower(api, _NODES)
+        self._nodes = Informer(api, NODES)
         self._paths = paths
         self._problems = problems
         self._clock = clock

@@ -11,15 +11,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.client.kubernetes.objects import Resource
 from decube.kit.errors import DecubeError
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.network import setup
 from decube.parts.orchestrator.agent.network.api_address import lead_to_server
 from decube.parts.orchestrator.agent.network.paths import Paths
 from decube.parts.orchestrator.agent.network.routes import Routes
+from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS
-from decube.parts.orchestrator.node_problems import (
+from decube.parts.orchestrator.node_state.problems import (
     DNS_DEGRADED,
     NETWORK_DEGRADED,
     NETWORK_UNAVAILABLE,
@@ -31,19 +31,18 @@ from decube.parts.orchestrator.node_problems import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
-    from decube.client.kubernetes.objects import Kubernetes
-    from decube.client.kubernetes.sharing import SharedFollower
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.informer import SharedInformer
     from decube.client.places import Places
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policies import Policies
     from decube.parts.orchestrator.agent.options import Options
-    from decube.parts.orchestrator.node_problems import NodeProblems
-    from decube.parts.orchestrator.services import ServiceObjects
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
+    from decube.parts.orchestrator.node_state.services import ServiceInformers
 
     Work = Callable[[], Awaitable[None]]
 
 DNS_PORT: Final = 53
-_NODES: Final = Resource("v1", "nodes")
 _LOOK_S: Final = 0.2
 _RETRY_S: Final = 5.0
 _CHECK_S: Final = 10.0
@@ -71,7 +70,7 @@ class Network:
     """The network of one node."""
 
     def __init__(
-        self, api: Kubernetes, options: Options, problems: NodeProblems, clock: Clock
+        self, api: KubernetesClient, options: Options, problems: NodeProblems, clock: Clock
     ) -> None:
         self._api = api
         self._options = options
@@ -83,8 +82,8 @@ class Network:
     async def run(
         self,
         servers: Places,
-        nodes: SharedFollower,
-        objects: ServiceObjects,
+        nodes: SharedInformer,
+        objects: ServiceInformers,
         policies: Policies | None,
     ) -> None:
         """Set the network up, and keep it until cancelled.
@@ -118,7 +117,7 @@ class Network:
                 task = _Task(f"agent-{part}", partial(self._report_crash, crash, run))
                 tasks.create_task(run_supervised(task, clock), name=task.name)
 
-    async def _serve_dns(self, objects: ServiceObjects) -> None:
+    async def _serve_dns(self, objects: ServiceInformers) -> None:
         from decube.parts.orchestrator.dns.name_servers import ResolverFile  # noqa: PLC0415
         from decube.parts.orchestrator.dns.running import ClusterDns  # noqa: PLC0415
 
@@ -147,7 +146,7 @@ class Network:
         late_s = self._clock.monotonic_s() + _RANGE_S_MAX
         while True:
             try:
-                node = await self._api.call("GET", _NODES.path(name=self._options.name))
+                node = await self._api.call("GET", NODES.path(name=self._options.name))
             except DecubeError:  # The registration reports it.
                 await self._clock.sleep(_RETRY_S)
                 continue

@@ -9,7 +9,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from decube.client.kubernetes.pods import PODS, delete_stopped, write_status
 from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
 from decube.parts.orchestrator.agent.events import Events
 from decube.parts.orchestrator.agent.runtime.hooks import Hooks
@@ -25,13 +24,15 @@ from decube.parts.orchestrator.agent.runtime.wanted import (
     log_directory,
 )
 from decube.parts.orchestrator.agent.volumes.keeper import Volumes
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod, patch_pod_status
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import datetime
     from pathlib import Path
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import ContainerState
     from decube.kit.clock import Clock
@@ -56,7 +57,7 @@ class Node:
 
     def __init__(  # noqa: PLR0913 - what the agent decides
         self,
-        api: Kubernetes,
+        api: KubernetesClient,
         runtime: ContainerRuntime,
         clock: Clock,
         *,
@@ -165,7 +166,7 @@ class Node:
         has_version = "resourceVersion" in shown["metadata"]
         unchanged = ("uid", "resourceVersion") if has_version and not is_forced else ("uid",)
         try:
-            written = await write_status(self._api, shown, status, unchanged)
+            written = await patch_pod_status(self._api, shown, status, unchanged)
         except (NotFound, Conflict):
             return {**pod, "status": status}
         return written if shown is pod else {**pod, "status": written["status"]}
@@ -182,7 +183,7 @@ class Node:
     async def delete(self, pod: Object) -> None:
         """Remove a pod that has stopped from the API."""
         with suppress(NotFound, Conflict):
-            await delete_stopped(self._api, pod)
+            await delete_terminated_pod(self._api, pod)
 
     async def forget(self, pod: Object) -> None:
         """Remove the logs of a pod, and what is known of it."""

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.pods import PODS
+from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError, Unimplemented
 from decube.parts.orchestrator.agent.runtime.static_pods import mirrored
 from decube.parts.orchestrator.agent.runtime.wanted import UID
 from decube.parts.orchestrator.agent.runtime.worker import PodWorker
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.pods import is_record
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.types import ContainerState, PodState
     from decube.parts.orchestrator.agent.runtime.admission import Admission, Refusal
     from decube.parts.orchestrator.agent.runtime.node import Node
@@ -32,11 +32,11 @@ _log = structlog.get_logger("decube.agent")
 class Pods:
     """Has a worker for each pod."""
 
-    def __init__(self, api: Kubernetes, node: Node, admission: Admission) -> None:
+    def __init__(self, api: KubernetesClient, node: Node, admission: Admission) -> None:
         self._node = node
         self._admission = admission
         node.changed = self._wake
-        self._followed = Follower(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
+        self._followed = Informer(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
         self._is_complete = False
         """Whether all pods are known that the API wants here."""
         self._has_released = False

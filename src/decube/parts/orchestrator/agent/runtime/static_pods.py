@@ -9,28 +9,27 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from decube.client.kubernetes.objects import Resource
-from decube.client.kubernetes.pods import PODS, delete_stopped
 from decube.kit.errors import AlreadyExists, Conflict, NotFound
 from decube.parts.orchestrator.agent.runtime.planning import ENDED
+from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.metadata import key_of
+from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.parts.orchestrator.agent.runtime.manifests import Manifests
     from decube.parts.orchestrator.model.metadata import Object
 
 MIRROR: Final = "kubernetes.io/config.mirror"
 """The annotation of a mirror, with the id of the pod."""
-_NODES: Final = Resource("v1", "nodes")
 
 
 class StaticPods:
     """The static pods of a node by their ids, as `pods`."""
 
-    def __init__(self, api: Kubernetes, manifests: Manifests, node: str) -> None:
+    def __init__(self, api: KubernetesClient, manifests: Manifests, node: str) -> None:
         self.pods: dict[str, Object] = {}
         self._api = api
         self._manifests = manifests
@@ -82,14 +81,14 @@ class StaticPods:
             is_right = found is not None and key_of(found) == key_of(pod)
             if not is_right or pod["metadata"].get("deletionTimestamp"):
                 with suppress(NotFound, Conflict):
-                    await delete_stopped(self._api, pod)
+                    await delete_terminated_pod(self._api, pod)
         for uid, pod in list(self.pods.items()):
             if key_of(pod) not in present:
                 with suppress(AlreadyExists):
                     await self._create(uid, pod)
 
     async def _create(self, uid: str, pod: Object) -> None:
-        node = await self._api.call("GET", _NODES.path(name=self._node))
+        node = await self._api.call("GET", NODES.path(name=self._node))
         owner = {
             "apiVersion": "v1",
             "kind": "Node",

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.agent.streams.runtime import connect_runtime
 from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.kubeconfig import Access
+    from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.places import Place
     from decube.parts.orchestrator.agent.runtime.node import Node
     from decube.parts.orchestrator.agent.servers import Servers
@@ -92,7 +92,7 @@ class Tasks:
         finally:
             http.close()
 
-    async def _follow(self, http: HttpClient, access: Access) -> None:
+    async def _follow(self, http: HttpClient, access: ClientConfig) -> None:
         """Read tasks from one connection. Raises `DecubeError`."""
         path, token = f"{self._path}/tasks", access.token
         opened = http.stream(path, token=token, silence_s_max=_SILENCE_S_MAX)
@@ -104,14 +104,14 @@ class Tasks:
                 for line in lines:
                     self._begin(_DECODER.decode(line), access)
 
-    def _begin(self, task: Task, access: Access) -> None:
+    def _begin(self, task: Task, access: ClientConfig) -> None:
         if len(self._running) >= _AT_ONCE_MAX:
             return
         running = asyncio.create_task(self._serve(task, access), name=f"agent-{task.kind}")
         self._running.add(running)
         running.add_done_callback(self._running.discard)
 
-    async def _serve(self, task: Task, access: Access) -> None:
+    async def _serve(self, task: Task, access: ClientConfig) -> None:
         """Serve a task on a new connection."""
         task.pod["uid"] = self._node.static.uid_here(task.pod["uid"])
         path = f"{self._path}/links/{task.id}"

@@ -13,7 +13,7 @@ from decube.kit.errors import NotFound, Unavailable, mapping_of
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from decube.client.kubernetes.kubeconfig import Access
+    from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.errors import DecubeError
 
 _BYTES: Final = 1 << 16
@@ -30,7 +30,7 @@ class Upstream:
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, access: Access, path: str) -> AsyncIterator[Upstream]:
+    async def open(cls, access: ClientConfig, path: str) -> AsyncIterator[Upstream]:
         """Connect to the server. Raises `OSError` and `DecubeError`."""
         to = access.destination
         async with asyncio.timeout(_OPEN_S_MAX):

@@ -13,12 +13,12 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.objects import Resource
+from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
 from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.volumes.local_plan import plan_volume
 from decube.parts.orchestrator.agent.volumes.storage import Storage
+from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
     NODE_LABEL,
@@ -31,18 +31,20 @@ from decube.parts.orchestrator.model.local_volumes import (
     orphans_of,
     state_of,
 )
-from decube.parts.orchestrator.node_problems import ORPHANED_VOLUMES, VOLUMES_DEGRADED, Problem
+from decube.parts.orchestrator.node_state.problems import (
+    ORPHANED_VOLUMES,
+    VOLUMES_DEGRADED,
+    Problem,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.client.kubernetes.objects import Kubernetes
-    from decube.client.kubernetes.sharing import SharedFollower
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.informer import SharedInformer
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.node_problems import NodeProblems
+    from decube.parts.orchestrator.node_state.problems import NodeProblems
 
-_VOLUMES: Final = Resource("v1", "persistentvolumes")
-_NODES: Final = Resource("v1", "nodes")
 _SCAN_S: Final = 10.0
 _CONFLICTS_MAX: Final = 5
 _LISTED_ORPHANS_MAX: Final = 300
@@ -57,12 +59,14 @@ _ORPHAN_REMEDY: Final = "see `decube volumes list`, then `adopt` or `remove`"
 class LocalVolumes:
     """The local volumes of one node."""
 
-    def __init__(self, api: Kubernetes, node: str, directory: Path, problems: NodeProblems) -> None:
+    def __init__(
+        self, api: KubernetesClient, node: str, directory: Path, problems: NodeProblems
+    ) -> None:
         self._api = api
         self._node = node
         self._storage = Storage(directory)
         self._problems = problems
-        self._watched = Follower(api, _VOLUMES, {"labelSelector": f"{NODE_LABEL}={node}"})
+        self._watched = Informer(api, PERSISTENT_VOLUMES, {"labelSelector": f"{NODE_LABEL}={node}"})
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._outdated: set[str] = set()
         self._has_news = asyncio.Event()
@@ -95,7 +99,7 @@ class LocalVolumes:
             raise NotConfigured(f"the directory {path} of the volume is missing: {remedy}")
         return path
 
-    async def run(self, nodes: SharedFollower) -> None:
+    async def run(self, nodes: SharedInformer) -> None:
         """Reconcile until cancelled. `nodes` has the own node. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch(), name="watched-volumes")
@@ -155,7 +159,7 @@ class LocalVolumes:
     async def _read(self, name: str) -> Object | None:
         """Return the volume of a directory, None if the API has none on this node."""
         try:
-            volume: Object = await self._api.call("GET", _VOLUMES.path(name=name))
+            volume: Object = await self._api.call("GET", PERSISTENT_VOLUMES.path(name=name))
         except NotFound:
             return None
         is_here = is_local(volume) and node_of_volume(volume) in (self._node, "")
@@ -183,7 +187,7 @@ class LocalVolumes:
         metadata = volume["metadata"]
         if not annotations.items() <= metadata["annotations"].items():
             change = {"resourceVersion": metadata["resourceVersion"], "annotations": annotations}
-            await self._api.merge(_VOLUMES.path(name=name), {"metadata": change})
+            await self._api.patch(PERSISTENT_VOLUMES, "", name, {"metadata": change})
         # Only now: a record that is ahead of the volume means a restore.
         if plan.record is not None and plan.record != record:
             await asyncio.to_thread(storage.save, name, plan.record)
@@ -194,4 +198,4 @@ class LocalVolumes:
         if node is not None and orphans_of(node) != listed:
             text = msgspec.json.encode(listed).decode() if listed else None
             change = {"metadata": {"annotations": {ORPHANS: text}}}
-            await self._api.merge(_NODES.path(name=self._node), change)
+            await self._api.patch(NODES, "", self._node, change)

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
-from decube.client.kubernetes.following import Follower
-from decube.client.kubernetes.objects import Resource
-from decube.client.kubernetes.sharing import SharedFollower
+from decube.client.kubernetes.informer import Informer, SharedInformer
+from decube.client.kubernetes.resource import Resource
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
-    from decube.client.kubernetes.following import Change
-    from decube.client.kubernetes.objects import Events, Kubernetes, Object
+    from decube.client.kubernetes.client import KubernetesClient, WatchEvents
+    from decube.client.kubernetes.informer import Change
+    from decube.client.kubernetes.resource import Object
 
 
 def item(name: str, version: str) -> dict[str, Any]:
@@ -24,7 +24,7 @@ class Api:
     """An API with one object and the events that a test sends."""
 
     def __init__(self) -> None:
-        self.events: asyncio.Queue[Events] = asyncio.Queue()
+        self.events: asyncio.Queue[WatchEvents] = asyncio.Queue()
         self.requests: list[str] = []
 
     async def list(self, resource: Resource, query: Mapping[str, str]) -> tuple[list[Object], str]:  # noqa: ARG002
@@ -37,7 +37,7 @@ class Api:
         resource: Resource,  # noqa: ARG002
         query: Mapping[str, str],  # noqa: ARG002
         version: str,  # noqa: ARG002
-    ) -> AsyncIterator[Events]:
+    ) -> AsyncIterator[WatchEvents]:
         """Yield events."""
         self.requests.append("watch")
         while True:
@@ -53,7 +53,7 @@ def seen(changes: list[Change]) -> dict[str, str | None]:
 
 async def test_each_reader_sees_all_objects_and_the_last_version_of_changes() -> None:
     api = Api()
-    shared = SharedFollower(Follower(cast("Kubernetes", api), Resource("v1", "services")))
+    shared = SharedInformer(Informer(cast("KubernetesClient", api), Resource("v1", "services")))
     early = aiter(shared.changes())
     waiting = asyncio.ensure_future(anext(early))
     await asyncio.sleep(0)

@@ -41,7 +41,7 @@ _KINDS: Final[Mapping[str, type[DecubeError]]] = {
 _GONE: Final = ("Expired", "Gone")
 
 
-def refusal_of(status: int, text: bytes) -> DecubeError:
+def error_from_response(status: int, text: bytes) -> DecubeError:
     """Return the error for a response with an error status."""
     try:
         found = msgspec.json.decode(text)
@@ -51,10 +51,10 @@ def refusal_of(status: int, text: bytes) -> DecubeError:
         if status == http.HTTPStatus.NOT_FOUND:
             return NotFound("the server has no such resource")
         return not_a_server(f"{status} {http.client.responses.get(status, '')}".rstrip())
-    return error_of_status(found)
+    return error_from_status(found)
 
 
-def error_of_status(status: Mapping[str, Any]) -> DecubeError:
+def error_from_status(status: Mapping[str, Any]) -> DecubeError:
     """Return the error that a `Status` object reports."""
     reason, message = str(status.get("reason", "")), str(status.get("message", ""))
     if reason in _GONE:

@@ -1,0 +1,148 @@
+"""Reads, writes and watches the objects of a Kubernetes API server."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from urllib.parse import urlencode
+
+import msgspec
+
+from decube.client.http_client import HttpClient, Request
+from decube.client.kubernetes.errors import error_from_response, error_from_status
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Mapping
+
+    from decube.client.kubernetes.kubeconfig import ClientConfig
+    from decube.client.kubernetes.resource import TypedResource
+
+ObjectT = TypeVar("ObjectT")
+WatchEvents = list[tuple[str, ObjectT]]
+"""A batch of watch events, each as its type (`ADDED`, `BOOKMARK`...) and its object."""
+_JSON: Final = "application/json"
+_MERGE_PATCH: Final = "application/merge-patch+json"
+_PAGE_SIZE: Final = 500
+_WATCH_IDLE_TIMEOUT_S: Final = 150.0
+"""API servers send a bookmark every minute."""
+
+
+class KubernetesClient:
+    """A client of one API server. All requests raise `DecubeError`."""
+
+    def __init__(self, config: ClientConfig, *, timeout_s: float = 30.0) -> None:
+        self._http = HttpClient(config.destination)
+        self._token = config.token
+        self._timeout_s = timeout_s
+
+    async def get(self, resource: TypedResource[ObjectT], namespace: str, name: str) -> ObjectT:
+        """Return an object. `namespace` is "" for a cluster-scoped kind."""
+        return cast("ObjectT", await self.call("GET", resource.path(namespace, name)))
+
+    async def create(
+        self, resource: TypedResource[ObjectT], namespace: str, body: Mapping[str, object]
+    ) -> ObjectT:
+        """Create an object, and return it as stored."""
+        return cast("ObjectT", await self.call("POST", resource.path(namespace), body))
+
+    async def update(
+        self,
+        resource: TypedResource[ObjectT],
+        namespace: str,
+        name: str,
+        body: Mapping[str, object],
+        subresource: str = "",
+    ) -> ObjectT:
+        """Replace an object or its `status`, and return the object as stored."""
+        path = resource.path(namespace, name, subresource)
+        return cast("ObjectT", await self.call("PUT", path, body))
+
+    async def patch(
+        self,
+        resource: TypedResource[ObjectT],
+        namespace: str,
+        name: str,
+        patch: Mapping[str, object],
+        subresource: str = "",
+    ) -> ObjectT:
+        """Apply a JSON merge patch, in which None removes a field, and return the object."""
+        path = resource.path(namespace, name, subresource)
+        return cast("ObjectT", await self.call("PATCH", path, patch, media_type=_MERGE_PATCH))
+
+    async def delete(
+        self,
+        resource: TypedResource,
+        namespace: str,
+        name: str,
+        options: Mapping[str, object] | None = None,
+    ) -> None:
+        """Delete an object. `options` are `DeleteOptions`."""
+        await self.call("DELETE", resource.path(namespace, name), options)
+
+    async def list(
+        self, resource: TypedResource[ObjectT], query: Mapping[str, str], namespace: str = ""
+    ) -> tuple[list[ObjectT], str]:
+        """Return the objects of all pages of a list, and its `resourceVersion`."""
+        objects: list[ObjectT] = []
+        async for page in self.pages(resource.path(namespace), query):
+            objects += page["items"] or []
+        return objects, page["metadata"].get("resourceVersion", "")
+
+    async def pages(
+        self, path: str, query: Mapping[str, str], accept: str = _JSON
+    ) -> AsyncGenerator[dict[str, Any]]:
+        """Yield the pages of a list, following its `continue` tokens."""
+        parameters = {**query, "limit": str(_PAGE_SIZE)}
+        while True:
+            page = await self.call("GET", f"{path}?{urlencode(parameters)}", accept=accept)
+            yield page
+            if not (token := page["metadata"].get("continue")):
+                return
+            parameters["continue"] = token
+
+    async def watch(
+        self,
+        resource: TypedResource[ObjectT],
+        query: Mapping[str, str],
+        version: str,
+        namespace: str = "",
+        accept: str = _JSON,
+    ) -> AsyncGenerator[WatchEvents[ObjectT]]:
+        """Yield the watch events after a `resourceVersion`, until the server closes the watch.
+
+        Raises `Compacted` if the version is too old (410 Gone).
+        """
+        options = {"watch": "true", "allowWatchBookmarks": "true", "resourceVersion": version}
+        path = f"{resource.path(namespace)}?{urlencode({**query, **options})}"
+        async with self._http.stream(
+            path, token=self._token, silence_s_max=_WATCH_IDLE_TIMEOUT_S, accept=accept
+        ) as (response, batches):
+            if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+                raise error_from_response(response.status, response.body)
+            async for lines in batches:
+                events = [msgspec.json.decode(line) for line in lines]
+                for event in events:
+                    if event["type"] == "ERROR":
+                        raise error_from_status(event["object"])
+                yield [(event["type"], event["object"]) for event in events]
+
+    async def call(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        *,
+        media_type: str = _JSON,
+        accept: str = _JSON,
+    ) -> Any:  # noqa: ANN401 - decoded JSON
+        """Send a request to any path, and return the decoded response."""
+        content = b"" if body is None else msgspec.json.encode(body)
+        request = Request(method, path, content, media_type, accept)
+        response = await self._http.send(request, token=self._token, timeout_s=self._timeout_s)
+        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise error_from_response(response.status, response.body)
+        return msgspec.json.decode(response.body)
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        self._http.close()

@@ -1,0 +1,186 @@
+"""Informers: local caches that a list and a watch keep up to date, as in client-go.
+
+Instead of calling event handlers, an informer yields batches of changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
+
+import structlog
+from typing_extensions import TypeVar
+
+from decube.kit.errors import Compacted, DecubeError, Unauthenticated
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
+
+    from decube.client.kubernetes.client import KubernetesClient, WatchEvents
+    from decube.client.kubernetes.resource import ObjectKey, TypedResource
+
+ObjectT = TypeVar("ObjectT", bound="Mapping[str, Any]", default=Any)
+_RETRY_S: Final = 1.0
+_RELIST_DELAY_S: Final = 0.5
+_log = structlog.get_logger("decube.client")
+
+
+class Change(NamedTuple, Generic[ObjectT]):
+    """An object that was added or updated. `object` is None if it was deleted."""
+
+    key: ObjectKey
+    object: ObjectT | None
+
+
+class Informer(Generic[ObjectT]):
+    """Caches the objects of a resource in `objects`, while `changes` is iterated.
+
+    `query` holds selectors. `transform` drops fields before an object is cached, like client-go's
+    `TransformFunc`; it must keep the metadata.
+    """
+
+    def __init__(
+        self,
+        api: KubernetesClient,
+        resource: TypedResource[ObjectT],
+        query: Mapping[str, str] | None = None,
+        transform: Callable[[ObjectT], ObjectT] = lambda item: item,
+    ) -> None:
+        self.objects: dict[ObjectKey, ObjectT] = {}
+        self._api = api
+        self._resource = resource
+        self._query = query or {}
+        self._transform = transform
+
+    async def changes(self) -> AsyncIterator[list[Change[ObjectT]]]:
+        """Yield the initial list, then each batch of changes, like `Reflector.ListAndWatch`.
+
+        The cache is updated before a batch is yielded. Raises `Unauthenticated`; all other errors
+        are retried.
+        """
+        version, is_interrupted = "", False
+        while True:
+            try:
+                if not version:
+                    items, version = await self._api.list(self._resource, self._query)
+                    yield self._replace({_key_of(item): self._transform(item) for item in items})
+                async for events in self._api.watch(self._resource, self._query, version):
+                    is_interrupted = False
+                    yield self._apply(events)
+                    if events:
+                        version = _version_of(events[-1][1])
+            except Unauthenticated:
+                raise
+            except Compacted:
+                version = ""
+            except DecubeError as error:
+                if not is_interrupted:
+                    resource = self._resource.resource
+                    _log.warning("watch is interrupted", resource=resource, error=str(error))
+                is_interrupted = True
+                await asyncio.sleep(_RETRY_S)
+
+    def _replace(self, listed: dict[ObjectKey, ObjectT]) -> list[Change[ObjectT]]:
+        """Replace the cache after a relist, and return the changes that the watch missed."""
+        cached, self.objects = self.objects, listed
+        changes: list[Change[ObjectT]] = [Change(key, None) for key in cached.keys() - listed]
+        changes += (
+            Change(key, item)
+            for key, item in listed.items()
+            if key not in cached or _version_of(cached[key]) != _version_of(item)
+        )
+        return changes
+
+    def _apply(self, events: WatchEvents[ObjectT]) -> list[Change[ObjectT]]:
+        changes: list[Change[ObjectT]] = []
+        for event_type, item in events:
+            if event_type == "BOOKMARK":
+                continue
+            key = _key_of(item)
+            if event_type == "DELETED":
+                self.objects.pop(key, None)
+                changes.append(Change(key, None))
+            else:
+                self.objects[key] = cached = self._transform(item)
+                changes.append(Change(key, cached))
+        return changes
+
+
+class SharedInformer(Generic[ObjectT]):
+    """Shares one watch and one cache among several listeners."""
+
+    def __init__(self, informer: Informer[ObjectT]) -> None:
+        self._informer = informer
+        self._listeners: list[_Listener[ObjectT]] = []
+        self._has_synced = False
+
+    @property
+    def objects(self) -> Mapping[ObjectKey, ObjectT]:
+        """The cached objects."""
+        return self._informer.objects
+
+    async def run(self) -> None:
+        """Watch and notify the listeners until cancelled. Raises `Unauthenticated`."""
+        async for changes in self._informer.changes():
+            self._has_synced = True
+            for listener in self._listeners:
+                listener.add(changes)
+
+    async def changes(self) -> AsyncIterator[list[Change[ObjectT]]]:
+        """Yield all cached objects once the cache has synced, then each batch of changes."""
+        listener: _Listener[ObjectT] = _Listener()
+        if self._has_synced:
+            listener.add(self.objects.items())
+        self._listeners.append(listener)
+        try:
+            while True:
+                yield await listener.next_batch()
+        finally:
+            self._listeners.remove(listener)
+
+
+class _Listener(Generic[ObjectT]):
+    """The pending changes of one listener. Updates of the same object are coalesced."""
+
+    def __init__(self) -> None:
+        self._pending: dict[ObjectKey, ObjectT | None] = {}
+        self._is_notified = asyncio.Event()
+
+    def add(self, changes: Iterable[tuple[ObjectKey, ObjectT | None]]) -> None:
+        self._pending.update(changes)
+        self._is_notified.set()
+
+    async def next_batch(self) -> list[Change[ObjectT]]:
+        await self._is_notified.wait()
+        self._is_notified.clear()
+        pending, self._pending = self._pending, {}
+        return [Change(key, item) for key, item in pending.items()]
+
+
+async def watch_object(
+    api: KubernetesClient, resource: TypedResource[ObjectT], namespace: str, name: str
+) -> AsyncGenerator[ObjectT | None]:
+    """Yield an object now and after each change, or None while it does not exist."""
+    query = {"fieldSelector": f"metadata.name={name}"}
+    while True:
+        items, version = await api.list(resource, query, namespace)
+        yield items[0] if items else None
+        try:
+            async for events in api.watch(resource, query, version, namespace):
+                for event_type, item in events:
+                    if event_type != "BOOKMARK":
+                        yield None if event_type == "DELETED" else item
+        except Compacted:
+            continue
+        # The server closed the watch: it may be shutting down.
+        await asyncio.sleep(_RELIST_DELAY_S)
+
+
+def _key_of(item: Mapping[str, Any]) -> ObjectKey:
+    metadata = item["metadata"]
+    return metadata.get("namespace", ""), metadata["name"]
+
+
+def _version_of(item: Mapping[str, Any]) -> str:
+    version: str = item["metadata"]["resourceVersion"]
+    return version

@@ -1,0 +1,41 @@
+"""Identifies a resource of the Kubernetes API, and builds its URL paths."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Generic, TypeAlias
+from urllib.parse import quote
+
+from typing_extensions import TypeVar
+
+Object: TypeAlias = dict[str, Any]
+"""An object without a static type, like `Unstructured`."""
+ObjectKey: TypeAlias = tuple[str, str]
+"""The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
+ObjectT_co = TypeVar("ObjectT_co", covariant=True, default=Any)
+"""The type of a resource's objects, such as `Pod`."""
+
+
+class TypedResource(Generic[ObjectT_co]):
+    """A resource whose type parameter tells mypy which objects the client returns for it."""
+
+    __slots__ = ()
+    api_version: str
+    resource: str
+    """The plural name in URLs: `deployments`."""
+
+    def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:
+        """Return the URL path of a collection, an object or a subresource."""
+        root = "/apis/" if "/" in self.api_version else "/api/"
+        segments = ["namespaces", namespace] if namespace else []
+        segments += [self.resource, *filter(None, (name, subresource))]
+        escaped = "/".join(quote(segment, safe="") for segment in segments)
+        return f"{root}{self.api_version}/{escaped}"
+
+
+@dataclass(frozen=True, slots=True)
+class Resource(TypedResource[Object]):
+    """A `GroupVersionResource` with untyped objects: `Resource("apps/v1", "deployments")`."""
+
+    api_version: str
+    resource: str

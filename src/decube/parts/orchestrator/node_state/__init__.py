@@ -1,0 +1,1 @@
+"""State that the components of a node share: informers, problems, the lease and pod status."""
