@@ -17,10 +17,10 @@ from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
 from decube.parts.orchestrator.controllers.manager import controllers, planners
 from decube.parts.orchestrator.health import OrchestratorHealth
-from decube.parts.orchestrator.registry.known import Listers
+from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.rows import decode
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.reconcile.supervisor import Supervisor

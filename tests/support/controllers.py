@@ -17,12 +17,12 @@ from decube.parts.orchestrator.controllers.manager import controllers, planners
 from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, kind_of
-from decube.parts.orchestrator.registry.feeds import INDEXES
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.cache.watch_cache import INDEXES
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.rows import encode
-from decube.parts.orchestrator.registry.selection import View, view_of
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.rows import encode
+from decube.parts.orchestrator.registry.storage.selection import View, view_of
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import KeyValue, Revision
 

@@ -17,7 +17,7 @@ from tools.ports import free_port
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.patches.merge import merge
+from decube.parts.orchestrator.registry.patches.merge_patch import merge
 
 if TYPE_CHECKING:
     from pathlib import Path

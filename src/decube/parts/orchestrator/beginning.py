@@ -20,11 +20,11 @@ from decube.parts.orchestrator.model.kinds import (
     kind_of,
 )
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS, SERVICE_NETWORK
-from decube.parts.orchestrator.registry.admission.priorities import BUILT_IN
+from decube.parts.orchestrator.registry.admission.plugins.priority import BUILT_IN
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.records import namespaces_of_pods
+from decube.parts.orchestrator.registry.storage.records import namespaces_of_pods
+from decube.parts.orchestrator.registry.storage.transactions import is_at
 from decube.parts.orchestrator.registry.strategies.api_services import local_service
-from decube.parts.orchestrator.registry.swapping import is_at
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

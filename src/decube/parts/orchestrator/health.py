@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Final
 from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.parts.orchestrator.registry.unreadable import object_name
+from decube.parts.orchestrator.registry.storage.unreadable import object_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from prometheus_client import Metric
 
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.reconcile.supervisor import Supervisor
 
 _NAMED_MAX: Final = 5

@@ -33,11 +33,11 @@ from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.identity.user_certificates import UserCertificates
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-from decube.parts.orchestrator.registry.known import Listers
-from decube.parts.orchestrator.registry.node_leases import NodeLeases
-from decube.parts.orchestrator.registry.sealed_store import SealedStore
+from decube.parts.orchestrator.registry.cache.listers import Listers
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.encryption import SealedStore
+from decube.parts.orchestrator.registry.storage.node_leases import NodeLeases
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.reconcile.supervisor import Supervisor

@@ -27,8 +27,8 @@ from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.rows import decode, encode
-from decube.parts.orchestrator.registry.unreadable import unreadable_reason
+from decube.parts.orchestrator.registry.storage.rows import decode, encode
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import KeyValue, Revision
 
 if TYPE_CHECKING:

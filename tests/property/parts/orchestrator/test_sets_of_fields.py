@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.parts.orchestrator.registry.patches.managed.sets import (
+from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     MEMBER,
     SELF,
     Fields,

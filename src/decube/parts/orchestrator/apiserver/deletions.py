@@ -12,8 +12,8 @@ from decube.parts.orchestrator.apiserver.parameters import check_delete_options
 from decube.parts.orchestrator.apiserver.reading import list_query
 from decube.parts.orchestrator.apiserver.writing import is_dry_run
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.registry.listing import Listing
 from decube.parts.orchestrator.registry.options import delete_options
+from decube.parts.orchestrator.registry.storage.listing import Listing
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

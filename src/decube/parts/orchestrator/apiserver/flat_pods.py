@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.records import PHASES
+from decube.parts.orchestrator.registry.storage.records import PHASES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.access import Access
     from decube.parts.orchestrator.model.errors import Reason
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
 
 _MANAGER: Final = "decube-pods"

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 
 _OF_DELETION: Final = ("finalizers", "managedFields", "ownerReferences", "resourceVersion")

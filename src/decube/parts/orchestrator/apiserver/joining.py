@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.access import Access
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.identity.node_certificates import NodeCertificates
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 
 _T = TypeVar("_T")

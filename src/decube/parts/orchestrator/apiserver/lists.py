@@ -10,8 +10,8 @@ from decube.kit.offload import offload
 from decube.parts.orchestrator.apiserver.accept import wanted_form
 from decube.parts.orchestrator.apiserver.answers import Answer, Pieces, with_warnings
 from decube.parts.orchestrator.apiserver.tables.answers import partial, table_json
-from decube.parts.orchestrator.registry.rows import answered, decode
-from decube.parts.orchestrator.registry.unreadable import describe
+from decube.parts.orchestrator.registry.storage.rows import answered, decode
+from decube.parts.orchestrator.registry.storage.unreadable import describe
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.listing import Listing
+    from decube.parts.orchestrator.registry.storage.listing import Listing
     from decube.store.types import KeyValue
 
 _WARNINGS_MAX: Final = 20

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
-from decube.parts.orchestrator.registry.selection import read_selection
+from decube.parts.orchestrator.registry.storage.selection import read_selection
 from decube.parts.orchestrator.usage.kinds import GROUPS
 from decube.parts.orchestrator.usage.reports import Reports, read_reports
 
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.registry.storage.selection import View
     from decube.parts.orchestrator.usage.reports import ContainerUsage, NodeUsage, Usage
 
 _CREATED: Final = 201

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 
 _READS: Final = ("get", "list", "watch")
 _LEASES: Final = "kube-node-lease"

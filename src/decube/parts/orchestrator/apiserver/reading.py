@@ -14,11 +14,11 @@ from decube.parts.orchestrator.apiserver.lists import list_answer
 from decube.parts.orchestrator.apiserver.parameters import check_list_options
 from decube.parts.orchestrator.apiserver.tables.answers import partial, table_json
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.listing import ListQuery
-from decube.parts.orchestrator.registry.node_listing import listing_of
-from decube.parts.orchestrator.registry.rows import answered, decode, read_row
-from decube.parts.orchestrator.registry.selection import read_selection
-from decube.parts.orchestrator.registry.versioned_store import rows_in_version, store_of
+from decube.parts.orchestrator.registry.cache.node_listing import listing_of
+from decube.parts.orchestrator.registry.storage.listing import ListQuery
+from decube.parts.orchestrator.registry.storage.rows import answered, decode, read_row
+from decube.parts.orchestrator.registry.storage.selection import read_selection
+from decube.parts.orchestrator.registry.storage.versioned_store import rows_in_version, store_of
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.store.types import LATEST, KeyRange, RangeRequest
 
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.incoming import Incoming
     from decube.parts.orchestrator.apiserver.limits import Limits
     from decube.parts.orchestrator.apiserver.request import Query, Target
-    from decube.parts.orchestrator.registry.feeds import Change
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-    from decube.parts.orchestrator.registry.known import Listers
-    from decube.parts.orchestrator.registry.listing import Listing
-    from decube.parts.orchestrator.registry.selection import Selection
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.cache.watch_cache import Change
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.registry.storage.listing import Listing
+    from decube.parts.orchestrator.registry.storage.selection import Selection
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 

@@ -45,7 +45,7 @@ from decube.parts.orchestrator.identity.revocations import Revocations
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.version import GIT_VERSION
-from decube.parts.orchestrator.registry.repeated_renewals import RepeatedRenewals
+from decube.parts.orchestrator.registry.storage.node_leases import RepeatedRenewals
 
 if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
@@ -59,11 +59,11 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.policies.following import PolicyAddresses
     from decube.parts.orchestrator.readiness import Readiness
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-    from decube.parts.orchestrator.registry.known import Listers
-    from decube.parts.orchestrator.registry.node_leases import NodeLeases
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeases
     from decube.parts.orchestrator.usage.reports import Usage
 
 VERSION: Final = {

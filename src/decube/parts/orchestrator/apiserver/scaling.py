@@ -11,10 +11,10 @@ from decube.parts.orchestrator.apiserver.tables.answers import partial, table_of
 from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, at
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
-from decube.parts.orchestrator.registry.applying import apply
-from decube.parts.orchestrator.registry.patches.merge import merge
-from decube.parts.orchestrator.registry.patches.operations import apply_operations
-from decube.parts.orchestrator.registry.scales import scale_of, scaled
+from decube.parts.orchestrator.registry.apply import apply
+from decube.parts.orchestrator.registry.patches.json_patch import apply_operations
+from decube.parts.orchestrator.registry.patches.merge_patch import merge
+from decube.parts.orchestrator.registry.scale import scale_of, scaled
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.request import Target
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.options import WriteOptions
 
 REQUESTS: Final = ResourceKind(

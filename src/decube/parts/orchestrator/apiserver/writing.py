@@ -11,13 +11,13 @@ from decube.parts.orchestrator.model.errors import StatusError, bad_request, inv
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.schema.types import type_of
-from decube.parts.orchestrator.registry.applying import apply
-from decube.parts.orchestrator.registry.node_leases import NAMESPACE as NODE_LEASES
+from decube.parts.orchestrator.registry.apply import apply
 from decube.parts.orchestrator.registry.options import Validation, WriteOptions
-from decube.parts.orchestrator.registry.patches.merge import merge
-from decube.parts.orchestrator.registry.patches.operations import apply_operations
-from decube.parts.orchestrator.registry.patches.strategic import patch_object
-from decube.parts.orchestrator.registry.repeated_renewals import read_renewal
+from decube.parts.orchestrator.registry.patches.json_patch import apply_operations
+from decube.parts.orchestrator.registry.patches.merge_patch import merge
+from decube.parts.orchestrator.registry.patches.strategic_merge import patch_object
+from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE as NODE_LEASES
+from decube.parts.orchestrator.registry.storage.node_leases import read_renewal
 from decube.parts.orchestrator.registry.strategies.core.nodes import keep_pods_away
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
 
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.repeated_renewals import RepeatedRenewals
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.node_leases import RepeatedRenewals
 
 _OK, _CREATED = 200, 201
 _SUCCESS: Final = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.errors import Compacted
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES
-from decube.parts.orchestrator.registry.custom.rule_messages import TypeCheck
+from decube.parts.orchestrator.registry.cel.protocol import TypeCheck
 from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.reconcile.loop import ReconcileLoop
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
     from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 

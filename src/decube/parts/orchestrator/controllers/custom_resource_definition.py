@@ -14,7 +14,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.registry.custom.definition_rules import FINALIZER
+from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import FINALIZER
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.relations import Relations, Relative
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 _AT_ONCE: Final = 1000
 _AGAIN_S: Final = 0.2

@@ -22,7 +22,8 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 from decube.parts.orchestrator.model.pods import is_ready, is_record
-from decube.parts.orchestrator.registry.scales import scale_of
+from decube.parts.orchestrator.registry.scale import scale_of
+from decube.parts.orchestrator.registry.storage.records import is_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 _SCALED: Final = {one.kind: one for one in (REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)}
 _CUSTOM_S: Final = 5.0

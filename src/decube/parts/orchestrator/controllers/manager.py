@@ -44,7 +44,7 @@ from decube.parts.orchestrator.controllers.volumes.protection import (
     ClaimProtection,
     VolumeProtection,
 )
-from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
+from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterable
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.controllers.runtime.runner import Planner
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus, Start
 

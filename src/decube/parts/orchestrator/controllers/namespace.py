@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.plan import Guard, Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.relations import Relations, Relative
+    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
     from decube.parts.orchestrator.registry.service import Registry
 
 FINALIZER: Final = "kubernetes"

@@ -23,8 +23,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     add_resources,
     format_resources,
 )
-from decube.parts.orchestrator.registry.quotas.scopes import is_in_scope
-from decube.parts.orchestrator.registry.quotas.usage import counts_of, usage_of
+from decube.parts.orchestrator.registry.quotas.evaluator import counts_of, is_in_scope, usage_of
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -34,9 +33,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 _MEASURED: Final = (PODS, PERSISTENT_VOLUME_CLAIMS, SERVICES)
 """The kinds whose objects use different amounts. Others are only counted."""

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 TYPE: Final = "kubernetes.io/service-account-token"
 _NAME: Final = "kubernetes.io/service-account.name"

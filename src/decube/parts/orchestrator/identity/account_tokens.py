@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.cache.listers import Listers
 
 BINDABLE: Final = {
     "pod": kind_of("v1", "Pod"),

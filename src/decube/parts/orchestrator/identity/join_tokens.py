@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptio
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 
 _NAMESPACE: Final = "kube-system"

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model import api
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.registry.custom.types import CustomType
+    from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType
 
 _ROOT: Final = "/decube/kubernetes/"
 # Pods are shared with the flat API. The newest version of a kind says how it is stored.

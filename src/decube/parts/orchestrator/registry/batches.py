@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.deletion import is_finished
-from decube.parts.orchestrator.registry.rows import decode, encode, encode_change
-from decube.parts.orchestrator.registry.swapping import is_at
-from decube.parts.orchestrator.registry.unreadable import unreadable_reason
+from decube.parts.orchestrator.registry.storage.rows import decode, encode, encode_change
+from decube.parts.orchestrator.registry.storage.transactions import is_at
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import (
     NO_LEASE,
     Compare,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.namespaces import Namespaces
+    from decube.parts.orchestrator.registry.storage.transactions import Namespaces
     from decube.store.protocol import Store
     from decube.store.types import LeaseId
 

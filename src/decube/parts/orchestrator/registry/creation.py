@@ -20,17 +20,21 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
-from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
+from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
 from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, create_many
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.namespaces import Namespaces
-from decube.parts.orchestrator.registry.patches.managed.tracking import track_create
-from decube.parts.orchestrator.registry.quotas.charging import Charging
+from decube.parts.orchestrator.registry.field_manager import track_create
+from decube.parts.orchestrator.registry.quotas.enforcer import Charging
 from decube.parts.orchestrator.registry.reservations import reserve
-from decube.parts.orchestrator.registry.rows import encode, limited
+from decube.parts.orchestrator.registry.storage.rows import encode, limited
+from decube.parts.orchestrator.registry.storage.transactions import (
+    Besides,
+    Namespaces,
+    is_at,
+    row_in,
+)
+from decube.parts.orchestrator.registry.storage.versioned_store import as_written, store_of
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
-from decube.parts.orchestrator.registry.swapping import Besides, is_at, row_in
-from decube.parts.orchestrator.registry.versioned_store import as_written, store_of
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.parts.orchestrator.validation.metadata import (
     generated_name,
@@ -46,11 +50,11 @@ if TYPE_CHECKING:
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.reviews import Reviews
-    from decube.parts.orchestrator.registry.custom.rule_checks import RuleChecks
-    from decube.parts.orchestrator.registry.expiry import Expiry
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.admission.chain import Reviews
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.cel_validation import RuleChecks
     from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.storage.transactions import Expiry
     from decube.store.protocol import Store
     from decube.store.types import TxnResult
 

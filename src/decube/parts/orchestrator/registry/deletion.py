@@ -16,11 +16,19 @@ from decube.parts.orchestrator.model.errors import StatusError, bad_request, con
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.registry.full_store import is_full
 from decube.parts.orchestrator.registry.reservations import released, released_by_name
-from decube.parts.orchestrator.registry.rows import decode, encode_change, read_unchecked_row
+from decube.parts.orchestrator.registry.storage.rows import (
+    decode,
+    encode_change,
+    read_unchecked_row,
+)
+from decube.parts.orchestrator.registry.storage.transactions import NOTHING, swap
+from decube.parts.orchestrator.registry.storage.unreadable import (
+    describe,
+    object_name,
+    unreadable_reason,
+)
+from decube.parts.orchestrator.registry.storage.versioned_store import store_of
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
-from decube.parts.orchestrator.registry.swapping import NOTHING, swap
-from decube.parts.orchestrator.registry.unreadable import describe, object_name, unreadable_reason
-from decube.parts.orchestrator.registry.versioned_store import store_of
 from decube.store.types import Delete, KeyRange, Put
 
 if TYPE_CHECKING:
@@ -29,7 +37,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.options import DeleteOptions
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation

@@ -20,11 +20,12 @@ from decube.parts.orchestrator.model.kinds import POD_DISRUPTION_BUDGETS, PODS
 from decube.parts.orchestrator.model.nodes import ready_status
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.deletion import check_preconditions
-from decube.parts.orchestrator.registry.listing import ListQuery, read_page
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.rows import decode
-from decube.parts.orchestrator.registry.selection import Selection
-from decube.parts.orchestrator.registry.unreadable import describe
+from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
+from decube.parts.orchestrator.registry.storage.records import is_record
+from decube.parts.orchestrator.registry.storage.rows import decode
+from decube.parts.orchestrator.registry.storage.selection import Selection
+from decube.parts.orchestrator.registry.storage.unreadable import describe
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.kit.errors import Exhausted
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
     from decube.store.protocol import Store
 
 _GROWTH_BYTES_MAX: Final = 4096

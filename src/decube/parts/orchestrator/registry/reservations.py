@@ -18,14 +18,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.kinds import NODES, SERVICES
+from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES
 from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS
-from decube.parts.orchestrator.registry.address_objects import (
-    address_key,
-    put_address,
-    used_addresses,
-)
-from decube.parts.orchestrator.registry.swapping import NOTHING, Besides, is_at
+from decube.parts.orchestrator.registry.storage.rows import encode
+from decube.parts.orchestrator.registry.storage.transactions import NOTHING, Besides, is_at
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
@@ -243,3 +239,42 @@ class _Search:
         causes = FieldErrors()
         causes.invalid(field, value, text)
         raise invalid(SERVICES, self._name, causes)
+
+
+# MERGED The IPAddress objects that show which Service has an address.
+# MERGED
+# MERGED They are written with the Service, next to the reservation of the address. An address for which a
+# MERGED client has made an object is not given to Services.
+
+_LABELS: Final = {
+    "ipaddress.kubernetes.io/ip-family": "IPv4",
+    "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
+}
+
+
+def address_key(address: str) -> bytes:
+    """Return the key of the object of an address."""
+    return IP_ADDRESSES.key("", address)
+
+
+def put_address(address: str, service: Object) -> Put:
+    """Return what writes the object of a Service's address."""
+    metadata = service["metadata"]
+    parent = {"resource": "services", "namespace": metadata["namespace"], "name": metadata["name"]}
+    item = {
+        "metadata": {
+            "name": address,
+            "uid": str(uuid.uuid5(uuid.UUID(metadata["uid"]), address)),
+            "creationTimestamp": metadata["creationTimestamp"],
+            "labels": _LABELS,
+        },
+        "spec": {"parentRef": parent},
+    }
+    return Put(address_key(address), encode(IP_ADDRESSES, item))
+
+
+async def used_addresses(store: Store) -> set[str]:
+    """Return all addresses that have an object."""
+    everything = KeyRange.prefix(IP_ADDRESSES.root.encode())
+    found = await store.range(RangeRequest(range=everything, keys_only=True))
+    return {IP_ADDRESSES.identity(row.key)[1] for row in found.kvs}

@@ -15,31 +15,34 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PRIORITY_CLASSES, RESOURCE_QUOTAS, built_in_kinds
-from decube.parts.orchestrator.registry.admission.nodes import check_node
-from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
-from decube.parts.orchestrator.registry.admission.reviews import Reviews
+from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+from decube.parts.orchestrator.registry.admission.chain import Reviews
+from decube.parts.orchestrator.registry.admission.plugins.node_restriction import check_node
 from decube.parts.orchestrator.registry.batches import change_many
 from decube.parts.orchestrator.registry.binding import bind
+from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+from decube.parts.orchestrator.registry.cel_validation import RuleChecks
 from decube.parts.orchestrator.registry.creation import Creation
-from decube.parts.orchestrator.registry.custom.rule_checks import RuleChecks
-from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.deletion import Deletion, is_finished
-from decube.parts.orchestrator.registry.expiry import Expiry
+from decube.parts.orchestrator.registry.field_manager import is_unchanged, track_update
 from decube.parts.orchestrator.registry.full_store import (
     advances_deletion,
     delete_contents,
     require_removable,
 )
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions, options_object
-from decube.parts.orchestrator.registry.patches.managed.tracking import is_unchanged, track_update
 from decube.parts.orchestrator.registry.reservations import released, reserve
-from decube.parts.orchestrator.registry.rows import decode, encode_change, limited, read_row
+from decube.parts.orchestrator.registry.storage.rows import decode, encode_change, limited, read_row
+from decube.parts.orchestrator.registry.storage.transactions import Besides, Expiry, swap
+from decube.parts.orchestrator.registry.storage.unreadable import require_readable
+from decube.parts.orchestrator.registry.storage.versioned_store import (
+    as_written,
+    has_old_rows,
+    store_of,
+)
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_VALUES
-from decube.parts.orchestrator.registry.swapping import Besides, swap
-from decube.parts.orchestrator.registry.unreadable import require_readable
-from decube.parts.orchestrator.registry.versioned_store import as_written, has_old_rows, store_of
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.parts.orchestrator.validation.metadata import (
     preserve_system_fields,
@@ -56,8 +59,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.batches import Update
-    from decube.parts.orchestrator.registry.known import Listers
-    from decube.parts.orchestrator.registry.node_leases import NodeLeases
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeases
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, Revision
 

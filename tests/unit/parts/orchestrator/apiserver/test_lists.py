@@ -9,9 +9,9 @@ from tests.support.api_servers import OwnApi, Request
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.listing import PIECE_BYTES, Listing, ListQuery
-from decube.parts.orchestrator.registry.rows import encode
-from decube.parts.orchestrator.registry.selection import read_selection
+from decube.parts.orchestrator.registry.storage.listing import PIECE_BYTES, Listing, ListQuery
+from decube.parts.orchestrator.registry.storage.rows import encode
+from decube.parts.orchestrator.registry.storage.selection import read_selection
 from decube.store.types import Put, Revision, Txn
 
 if TYPE_CHECKING:

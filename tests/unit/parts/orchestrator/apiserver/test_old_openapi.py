@@ -8,7 +8,7 @@ import msgspec
 
 from decube.parts.orchestrator.apiserver.old_openapi import old_document
 from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
-from decube.parts.orchestrator.registry.custom.types import CustomType
+from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType
 
 TEXT = {"type": "string"}
 

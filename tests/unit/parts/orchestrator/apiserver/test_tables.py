@@ -13,7 +13,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import duration
 from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSIONS
 from decube.parts.orchestrator.apiserver.tables.pods import PODS
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.store.types import KeyValue, Revision
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)

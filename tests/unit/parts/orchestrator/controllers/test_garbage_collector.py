@@ -14,9 +14,9 @@ from decube.parts.orchestrator.controllers.garbage_collector.controller import G
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Remove
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.relations import Relations
-from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.cache.owner_graph import Relations
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.store.types import Put, Revision, Txn
 
 if TYPE_CHECKING:

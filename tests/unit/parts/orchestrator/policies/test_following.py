@@ -13,8 +13,8 @@ from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, 
 from decube.parts.orchestrator.policies.allowed import groups_of
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.policies.types import Changes
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-from decube.parts.orchestrator.registry.rows import encode
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import json
 
-from decube.parts.orchestrator.registry.autoscaler_versions import (
-    older_autoscaler,
-    stored_autoscaler,
-)
+from decube.parts.orchestrator.registry.storage.versions import autoscaler_from_v1, autoscaler_to_v1
 
 MEMORY = {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1Gi"}}
 CPU = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}
@@ -24,7 +21,7 @@ STORED = {
 
 
 def test_annotations_show_what_the_older_version_lacks() -> None:
-    found = older_autoscaler(STORED)
+    found = autoscaler_to_v1(STORED)
     assert found["spec"] == {"maxReplicas": 5, "targetCPUUtilizationPercentage": 50}
     assert found["status"] == {"currentReplicas": 1}
     shown = {
@@ -41,9 +38,9 @@ def test_annotations_show_what_the_older_version_lacks() -> None:
 
 
 def test_an_update_by_an_older_client_keeps_the_rest() -> None:
-    changed = older_autoscaler(STORED)
+    changed = autoscaler_to_v1(STORED)
     changed["spec"]["targetCPUUtilizationPercentage"] = 70
-    found = stored_autoscaler(changed, STORED)
+    found = autoscaler_from_v1(changed, STORED)
     assert found["spec"]["metrics"][0] == METRICS[0]
     assert found["spec"]["metrics"][1]["resource"]["target"]["averageUtilization"] == 70
     assert found["spec"]["behavior"] == STORED["spec"]["behavior"]
@@ -51,5 +48,5 @@ def test_an_update_by_an_older_client_keeps_the_rest() -> None:
 
 
 def test_a_new_autoscaler_without_a_target_gets_the_usual_one() -> None:
-    found = stored_autoscaler({"metadata": {}, "spec": {"maxReplicas": 5}})
+    found = autoscaler_from_v1({"metadata": {}, "spec": {"maxReplicas": 5}})
     assert found["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 80

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from decube.parts.orchestrator.registry.bells import Bell, Turns
+from decube.parts.orchestrator.registry.cache.notifier import Bell, Turns
 
 
 async def test_a_change_that_concerns_many_clients_leaves_time_for_others() -> None:

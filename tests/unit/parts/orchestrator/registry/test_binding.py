@@ -14,8 +14,8 @@ from decube.parts.orchestrator.model.kinds import PODS, kind_of
 from decube.parts.orchestrator.registry.batches import Update
 from decube.parts.orchestrator.registry.binding import bound
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.rows import read_row
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.rows import read_row
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

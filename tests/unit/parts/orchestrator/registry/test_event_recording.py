@@ -10,11 +10,11 @@ from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.kinds import EVENTS, kind_of
+from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
-from decube.parts.orchestrator.registry.feeds import WatchCache
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.rows import decode
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.rows import decode
 
 
 async def test_a_repeated_event_is_counted_and_written_later() -> None:

@@ -11,11 +11,11 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.listing import ListQuery, read_page
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.rows import answered, read_row
-from decube.parts.orchestrator.registry.selection import read_selection
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
+from decube.parts.orchestrator.registry.storage.rows import answered, read_row
+from decube.parts.orchestrator.registry.storage.selection import read_selection
 from decube.store.types import NO_LEASE
 
 if TYPE_CHECKING:

@@ -9,15 +9,15 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds import WatchCache
-from decube.parts.orchestrator.registry.rows import encode
-from decube.parts.orchestrator.registry.selection import read_selection
+from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
+from decube.parts.orchestrator.registry.storage.rows import encode
+from decube.parts.orchestrator.registry.storage.selection import read_selection
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.registry.feeds import Subscription
+    from decube.parts.orchestrator.registry.cache.watch_cache import Subscription
     from decube.store.protocol import Store
 
 MAP = kind_of("v1", "ConfigMap")

@@ -10,11 +10,11 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.kinds import LEASES, kind_of
-from decube.parts.orchestrator.registry.listing import ListQuery, read_page
-from decube.parts.orchestrator.registry.node_leases import NAMESPACE, NodeLeases
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.selection import Selection
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
+from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE, NodeLeases
+from decube.parts.orchestrator.registry.storage.selection import Selection
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

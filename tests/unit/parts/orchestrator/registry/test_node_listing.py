@@ -9,11 +9,11 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds import WatchCache
-from decube.parts.orchestrator.registry.listing import PIECE_BYTES, ListQuery
-from decube.parts.orchestrator.registry.node_listing import listing_of
-from decube.parts.orchestrator.registry.rows import encode
-from decube.parts.orchestrator.registry.selection import read_selection
+from decube.parts.orchestrator.registry.cache.node_listing import listing_of
+from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
+from decube.parts.orchestrator.registry.storage.listing import PIECE_BYTES, ListQuery
+from decube.parts.orchestrator.registry.storage.rows import encode
+from decube.parts.orchestrator.registry.storage.selection import read_selection
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

@@ -12,10 +12,10 @@ from decube.kit.encryption import Encryption
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.feeds import WatchCache
+from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.sealed_store import SealedStore
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.encryption import SealedStore
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 SECRETS = kind_of("v1", "Secret")

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.patches.strategic import patch_object
+from decube.parts.orchestrator.registry.patches.strategic_merge import patch_object
 
 SPEC = "core/v1.PodSpec"
 

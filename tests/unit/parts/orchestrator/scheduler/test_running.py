@@ -21,10 +21,10 @@ from decube.parts.orchestrator.model.kinds import (
     kind_of,
 )
 from decube.parts.orchestrator.registry.batches import Update
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.rows import decode, read_row
 from decube.parts.orchestrator.registry.service import Registry
+from decube.parts.orchestrator.registry.storage.rows import decode, read_row
 from decube.parts.orchestrator.scheduler.demands import GROUP_LABEL, GROUP_SIZE_LABEL
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE

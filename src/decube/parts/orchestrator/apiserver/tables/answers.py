@@ -18,8 +18,8 @@ from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSIONS
 from decube.parts.orchestrator.apiserver.tables.network import NETWORK
 from decube.parts.orchestrator.apiserver.tables.pods import PODS, SHOWN_OF_PODS
 from decube.parts.orchestrator.apiserver.tables.workloads import WORKLOADS
-from decube.parts.orchestrator.registry.event_versions import GROUP, stored_event
-from decube.parts.orchestrator.registry.rows import decode
+from decube.parts.orchestrator.registry.storage.rows import decode
+from decube.parts.orchestrator.registry.storage.versions import EVENTS_GROUP, event_to_core
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -69,7 +69,7 @@ def _row(
     is_complete = include == "Object" or kind.title != "pods"
     decoder = _COMPLETE if is_complete else SHOWN_OF_PODS
     item = decode(kind, row.value, row.mod_revision, decoder)
-    shown = stored_event(item) if kind.group == GROUP else item
+    shown = event_to_core(item) if kind.group == EVENTS_GROUP else item
     line: dict[str, Any] = {"cells": [_cell(column, shown, now) for column in columns]}
     if include == "Object":
         line["object"] = item

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, since
 from decube.parts.orchestrator.model.field_errors import shown
-from decube.parts.orchestrator.registry.custom.json_paths import find
+from decube.parts.orchestrator.registry.custom.json_path import find
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -14,19 +14,19 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.custom import types
+    from decube.parts.orchestrator.registry.custom import compiled_schema
 
 _TYPES: Final = {"integer": int, "number": float, "boolean": bool}
 
 
-def columns_of(custom: types.CustomType) -> Sequence[Column]:
+def columns_of(custom: compiled_schema.CustomType) -> Sequence[Column]:
     """Return the columns of a kind: name and age if it does not say others."""
     if not custom.columns:
         return (NAME, AGE)
     return (NAME, *(_column(one) for one in custom.columns))
 
 
-def _column(column: types.Column) -> Column:
+def _column(column: compiled_schema.Column) -> Column:
     text = f"Custom resource definition column (in JSONPath format): {column.json_path}"
     return Column(
         column.name,
@@ -38,7 +38,7 @@ def _column(column: types.Column) -> Column:
     )
 
 
-def _cell(column: types.Column) -> Cell:
+def _cell(column: compiled_schema.Column) -> Cell:
     def cell(item: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
         found = find(item, column.json_path)
         return _shown(found[0], column.type, now) if found else None

@@ -27,7 +27,8 @@ from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.scales import scale_of, scaled
+from decube.parts.orchestrator.registry.scale import scale_of, scaled
+from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.reconcile.loop import ReconcileLoop
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
     from decube.model.selector import Selector
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.usage.reports import Usage
     from decube.reconcile.supervisor import ControllerStatus

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 MANAGED: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 """The label of Endpoints that this controller made."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.registry.relations import Relations, Relative
+    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
     from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.relations import Relations, Relative
+    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
 
 
 def plan(entry: Entry[Relative], relations: Relations) -> list[Step]:

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.kinds import LEASES, NODES
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.nodes import ready_status
-from decube.parts.orchestrator.registry.node_leases import NAMESPACE
+from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, KeysView

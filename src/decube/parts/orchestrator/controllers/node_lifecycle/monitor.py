@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.kinds import LEASES, NODES, PODS
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.controllers.runtime.plan import Step
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
 
 _INTERVAL_S: Final = 5.0

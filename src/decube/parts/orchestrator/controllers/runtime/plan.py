@@ -16,7 +16,7 @@ import msgspec
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ResourceKind, kind_of
 from decube.parts.orchestrator.model.metadata import Object, key_of, uid_of
-from decube.parts.orchestrator.registry.admission.webhooks.answers import Denial
+from decube.parts.orchestrator.registry.admission.webhooks.admission_review import Denial
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:

@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Objects
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.selection import View
     from decube.reconcile.supervisor import ControllerStatus
 
 _WORKERS: Final = 16

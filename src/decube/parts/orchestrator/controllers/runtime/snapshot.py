@@ -17,8 +17,8 @@ from decube.parts.orchestrator.model.metadata import (
     key_of,
     name_of,
 )
-from decube.parts.orchestrator.registry.rows import decode
-from decube.parts.orchestrator.registry.unreadable import describe
+from decube.parts.orchestrator.registry.storage.rows import decode
+from decube.parts.orchestrator.registry.storage.unreadable import describe
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.model.selector import Selector
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 Outlines: TypeAlias = dict[bytes, tuple[int, Object]]
 """The outlines of pods, with their revisions, by the keys of the pods."""

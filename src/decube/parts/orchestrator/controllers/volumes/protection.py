@@ -22,7 +22,10 @@ from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERS
 from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.volumes import is_bound_to
-from decube.parts.orchestrator.registry.admission.storage import CLAIM_FINALIZER, VOLUME_FINALIZER
+from decube.parts.orchestrator.registry.admission.plugins.storage import (
+    CLAIM_FINALIZER,
+    VOLUME_FINALIZER,
+)
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -33,9 +36,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 _BOUND: Final = "Bound"
 _UNREADABLE_S: Final = 2.0

@@ -16,6 +16,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import change_of, is_ali
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import controller_reference, uid_of
 from decube.parts.orchestrator.model.pods import is_record
+from decube.parts.orchestrator.registry.storage.records import is_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import View
 
 
 class _Spec(msgspec.Struct):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.parts.orchestrator.registry.custom.patch_types import OBJECT, PATCHES, Wanted
-from decube.parts.orchestrator.registry.custom.rule_messages import Evaluation, Result
+from decube.parts.orchestrator.registry.cel.object_literals import OBJECT, PATCHES, Wanted
+from decube.parts.orchestrator.registry.cel.protocol import Evaluation, Result
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
-    from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
 
 _FIELDS: Final = (
     ("matchConditions", "expression"),

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.cache.listers import Listers
 
 
 class Match:

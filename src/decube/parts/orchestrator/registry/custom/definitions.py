@@ -14,7 +14,12 @@ from decube.parts.orchestrator.model.kinds import (
     ResourceKind,
     Subresource,
 )
-from decube.parts.orchestrator.registry.custom.types import Column, Conversion, CustomType, Scale
+from decube.parts.orchestrator.registry.custom.compiled_schema import (
+    Column,
+    Conversion,
+    CustomType,
+    Scale,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -11,12 +11,12 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.schema.types import META, fields_of, type_of
-from decube.parts.orchestrator.registry.custom.rule_messages import ROOT
+from decube.parts.orchestrator.registry.cel.protocol import ROOT
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.custom.rule_messages import Outline
-    from decube.parts.orchestrator.registry.custom.schemas import Schema
+    from decube.parts.orchestrator.registry.cel.protocol import Outline
+    from decube.parts.orchestrator.registry.custom.schema.structural import Schema
 
 _ANY: Final = "any"
 _FIELD: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.custom.definition_rules import DefinitionRules
 from decube.parts.orchestrator.registry.strategies.addresses import IPAddresses, ServiceCIDRs
 from decube.parts.orchestrator.registry.strategies.admission.mutating_policies import (
     MutatingBindings,
@@ -20,6 +19,9 @@ from decube.parts.orchestrator.registry.strategies.base import DESCRIBED, PLAIN,
 from decube.parts.orchestrator.registry.strategies.certificates import CertificateSigningRequests
 from decube.parts.orchestrator.registry.strategies.core.endpoint_slices import EndpointSlices
 from decube.parts.orchestrator.registry.strategies.core.table import CORE_RULES
+from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
+    DefinitionRules,
+)
 from decube.parts.orchestrator.registry.strategies.ingresses import IngressClasses, Ingresses
 from decube.parts.orchestrator.registry.strategies.network_policies import NetworkPolicies
 from decube.parts.orchestrator.registry.strategies.roles import RoleBindings, Roles

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.kinds import (
     ResourceKind,
     kind_of,
 )
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.usage.reports import Usage, read_reports

@@ -11,7 +11,7 @@ from tests.support.sample_objects import kind_named, sample
 from decube.parts.orchestrator.controllers.notes import notes_of
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Outcome, _note
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.registry.admission.webhooks.answers import Denial
+from decube.parts.orchestrator.registry.admission.webhooks.admission_review import Denial
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:

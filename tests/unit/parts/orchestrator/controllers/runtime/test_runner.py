@@ -15,7 +15,7 @@ from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSets
 from decube.parts.orchestrator.controllers.runtime.runner import Running
 from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, kind_of
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.store.types import KeyRange, RangeRequest, Revision

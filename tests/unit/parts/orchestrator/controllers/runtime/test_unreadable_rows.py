@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import DeleteOptions
-from decube.parts.orchestrator.registry.selection import Selection
+from decube.parts.orchestrator.registry.storage.selection import Selection
 from decube.store.types import Revision
 
 if TYPE_CHECKING:

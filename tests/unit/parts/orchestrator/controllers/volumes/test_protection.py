@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.volumes.protection import (
     ClaimProtection,
     VolumeProtection,
 )
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}

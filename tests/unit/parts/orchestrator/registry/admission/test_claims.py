@@ -13,8 +13,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, kind_of
-from decube.parts.orchestrator.registry.feeds_of_kinds import WatchCaches
-from decube.parts.orchestrator.registry.known import Listers
+from decube.parts.orchestrator.registry.cache.listers import Listers
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 

@@ -11,9 +11,9 @@ from decube.kit.offload import LARGE
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.reading import Unknown
-from decube.parts.orchestrator.registry.custom.checking import Checker
-from decube.parts.orchestrator.registry.custom.costs import cost_of
-from decube.parts.orchestrator.registry.custom.schemas import Schema, read_value
+from decube.parts.orchestrator.registry.custom.compiled_schema import cost_of
+from decube.parts.orchestrator.registry.custom.schema.object_validation import Checker
+from decube.parts.orchestrator.registry.custom.schema.structural import Schema, read_value
 
 
 def list_of(items: dict[str, Any], **fields: object) -> dict[str, Any]:

@@ -7,8 +7,10 @@ from typing import Any
 import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.registry.custom.definition_rules import DefinitionRules
-from decube.parts.orchestrator.registry.custom.selectable_fields import check_selectable
+from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
+    DefinitionRules,
+    check_selectable,
+)
 
 RULES = DefinitionRules()
 TEXT = {"type": "string"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from cel_expr_python import cel
 
-from decube.parts.orchestrator.registry.custom.rule_environment import compiled
+from decube.parts.orchestrator.registry.cel.environment import compiled
 
 DATA = {"self": {"items": [2, 1, 2], "text": "a1b22", "size": "1500m"}}
 

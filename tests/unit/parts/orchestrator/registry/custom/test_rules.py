@@ -12,10 +12,9 @@ import pytest
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.registry.custom.rule_definitions import compile_rules
-from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-from decube.parts.orchestrator.registry.custom.rules import check_rules
-from decube.parts.orchestrator.registry.custom.schemas import Schema
+from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+from decube.parts.orchestrator.registry.custom.schema.cel_rules import check_rules, compile_rules
+from decube.parts.orchestrator.registry.custom.schema.structural import Schema
 
 TEXT = {"type": "string"}
 FIELDS = {

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.registry.custom.rule_messages import TypeCheck
-from decube.parts.orchestrator.registry.custom.rule_types import type_faults
+from decube.parts.orchestrator.registry.cel.protocol import TypeCheck
+from decube.parts.orchestrator.registry.cel.type_checker import type_faults
+from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType
 from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
-from decube.parts.orchestrator.registry.custom.types import CustomType
 
 TEXT = {"type": "string"}
 SPEC = {

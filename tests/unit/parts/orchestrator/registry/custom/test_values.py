@@ -11,8 +11,8 @@ import pytest
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.schema.reading import Unknown
-from decube.parts.orchestrator.registry.custom.types import CustomType, Scale
-from decube.parts.orchestrator.registry.rows import answered, decode, encode
+from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType, Scale
+from decube.parts.orchestrator.registry.storage.rows import answered, decode, encode
 
 PORT = {
     "type": "object",

@@ -7,23 +7,26 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import structlog
 
 from decube.parts.orchestrator.model.errors import Reason, StatusError, forbidden
+from decube.parts.orchestrator.registry.admission.attributes import request_in
 from decube.parts.orchestrator.registry.admission.expressions import data_of, excluded_by
 from decube.parts.orchestrator.registry.admission.matching import namespace_of
-from decube.parts.orchestrator.registry.admission.policies.bound import BoundPolicies
-from decube.parts.orchestrator.registry.admission.policies.params import Misconfigured, params_for
-from decube.parts.orchestrator.registry.admission.versions import request_in
-from decube.parts.orchestrator.registry.custom.rule_messages import Evaluation
+from decube.parts.orchestrator.registry.admission.policies.bindings import (
+    BoundPolicies,
+    Misconfigured,
+    params_for,
+)
+from decube.parts.orchestrator.registry.cel.protocol import Evaluation
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.policies.bound import Policy
-    from decube.parts.orchestrator.registry.admission.requests import AdmissionRequest
-    from decube.parts.orchestrator.registry.custom.rule_messages import Result
-    from decube.parts.orchestrator.registry.custom.rule_process import RuleProcess
-    from decube.parts.orchestrator.registry.known import Listers
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.policies.bindings import Policy
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.protocol import Result
 
 _MESSAGE_BYTES_MAX: Final = 5 * 1024
 _log = structlog.get_logger("decube.kubernetes")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.schema.types import fields_of, is_atomic
 from decube.parts.orchestrator.model.schema.values import EMPTY
-from decube.parts.orchestrator.registry.patches.managed.sets import step_of
+from decube.parts.orchestrator.registry.patches.managed.field_sets import step_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.event_versions import NEWER_NAMES, stored_event
+from decube.parts.orchestrator.registry.storage.versions import EVENTS_GROUP_FIELDS, event_to_core
 from decube.parts.orchestrator.registry.strategies.base import Data
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import check_form
@@ -54,7 +54,7 @@ class NewerEvents(Events):
 
     def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check an event. Causes name the fields of the old form, as in Kubernetes."""
-        super().validate(stored_event(item), causes)
+        super().validate(event_to_core(item), causes)
 
     def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new event."""
@@ -65,14 +65,14 @@ class NewerEvents(Events):
         if item.get("type") not in _TYPES:
             causes.invalid("type", "", f"has invalid value: {item.get('type', '')}")
         for name in _OLD:
-            if item.get(NEWER_NAMES[name]):
+            if item.get(EVENTS_GROUP_FIELDS[name]):
                 causes.invalid(name, "", "needs to be unset")
 
     def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check that only the series has changed."""
         if item.get("series") != before.get("series"):
             _check_series(item, causes)
-        item, before = stored_event(item), stored_event(before)
+        item, before = event_to_core(item), event_to_core(before)
         for name in (item.keys() | before.keys()) - _CHANGEABLE:
             if item.get(name) != before.get(name):
                 causes.invalid(name, item.get(name), IMMUTABLE)

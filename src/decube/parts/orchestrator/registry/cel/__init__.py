@@ -1,0 +1,1 @@
+"""Evaluates CEL expressions in a worker process with CPU and memory limits."""

@@ -1,0 +1,1 @@
+"""The OpenAPI schemas of CustomResourceDefinitions: pruning, defaulting and validation."""

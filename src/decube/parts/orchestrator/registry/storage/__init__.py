@@ -1,0 +1,1 @@
+"""Objects as rows of the store: encoding, transactions, lists, selectors and encryption."""

@@ -1,0 +1,1 @@
+"""The HTTPS client for admission and conversion webhooks."""
