@@ -39,7 +39,7 @@ from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.node_leases import NodeLeases
+from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.serving.rest.drain import Drain
 
@@ -191,7 +191,7 @@ class OwnApi:
 
     def __init__(self, store: Store, *, is_reviewed: bool = False, limits: Limits = LIMITS) -> None:
         clock = self.clock = ManualClock()
-        leases = NodeLeases(store, clock, lambda: True)
+        leases = NodeLeaseStore(store, clock, lambda: True)
         self.guard, self.feeds = Owners(), WatchCaches(leases)
         known = Listers(leases, self.feeds, clock)
         reviewing = known if is_reviewed else None

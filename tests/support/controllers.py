@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import encode
-from decube.parts.orchestrator.registry.storage.selection import View, view_of
+from decube.parts.orchestrator.registry.storage.selection import ObjectView, view_of
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import KeyValue, Revision
 
@@ -124,7 +124,7 @@ class Cluster:
                 if event.after is not None:
                     await self._serve(event.after)
 
-    async def _serve(self, entry: Entry[View]) -> None:
+    async def _serve(self, entry: Entry[ObjectView]) -> None:
         world = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
         pod = world.read(PODS, entry)
         name = pod["metadata"]["name"]
@@ -181,14 +181,14 @@ async def cluster(
                 task.cancel()
 
 
-class _Objects(Entries[View]):
+class _Objects(Entries[ObjectView]):
     """Objects as a cache has them."""
 
     def __init__(self) -> None:
         super().__init__()
         self.unreadable: dict[bytes, str] = {}
 
-    def entries(self) -> Iterator[Entry[View]]:
+    def entries(self) -> Iterator[Entry[ObjectView]]:
         return iter(self)
 
 

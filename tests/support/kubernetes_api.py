@@ -17,7 +17,7 @@ from tools.ports import free_port
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.patches.merge_patch import merge
+from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -146,7 +146,7 @@ class OurApi:
         place = (NAMESPACE if kind.is_namespaced else "", name)
         try:
             found = await self._resources.update(
-                kind, place, lambda item: merge(item, patch), options
+                kind, place, lambda item: apply_merge_patch(item, patch), options
             )
         except StatusError as refused:
             return Answer(refused.code, refused.status())

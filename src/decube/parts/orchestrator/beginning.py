@@ -20,10 +20,10 @@ from decube.parts.orchestrator.model.kinds import (
     kind_of,
 )
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS, SERVICE_NETWORK
-from decube.parts.orchestrator.registry.admission.plugins.priority import BUILT_IN
+from decube.parts.orchestrator.registry.admission.plugins.priority import SYSTEM_PRIORITY_CLASSES
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.records import namespaces_of_pods
-from decube.parts.orchestrator.registry.storage.transactions import is_at
+from decube.parts.orchestrator.registry.storage.transactions import revision_equals
 from decube.parts.orchestrator.registry.strategies.api_services import local_service
 from decube.store.types import Put, Txn
 
@@ -80,8 +80,8 @@ _log = structlog.get_logger("decube.kubernetes")
 async def create_first_objects(resources: Registry, store: Store) -> None:
     """Create the objects that are missing. Pods of the flat API can be in any namespace."""
     secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())
-    await store.txn(Txn(compares=(is_at(secret.key, 0),), success=(secret,)))
-    for item in BUILT_IN:
+    await store.txn(Txn(compares=(revision_equals(secret.key, 0),), success=(secret,)))
+    for item in SYSTEM_PRIORITY_CLASSES:
         await _ensure(resources, PRIORITY_CLASSES, item)
     for name in dict.fromkeys((*NAMESPACES, *await namespaces_of_pods(store))):
         await _ensure(resources, kind_of("v1", "Namespace"), {"metadata": {"name": name}})

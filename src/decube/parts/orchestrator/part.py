@@ -36,8 +36,8 @@ from decube.parts.orchestrator.readiness import Readiness
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.encryption import SealedStore
-from decube.parts.orchestrator.registry.storage.node_leases import NodeLeases
+from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
+from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import Usage
 from decube.reconcile.supervisor import Supervisor
@@ -85,8 +85,8 @@ class OrchestratorPart(Part):
         self._identity = identity
         self._clock = SystemClock()
         self._is_leading = False
-        sealed = SealedStore(store, self._encryption)
-        self._leases = NodeLeases(sealed, self._clock, lambda: self._is_leading)
+        sealed = EncryptingStore(store, self._encryption)
+        self._leases = NodeLeaseStore(sealed, self._clock, lambda: self._is_leading)
         self._feeds = WatchCaches(self._leases)
         self._supervisor = Supervisor(self._clock)
         # Only one set of controllers runs at a time: they share the cache of relations.
@@ -174,7 +174,7 @@ class OrchestratorPart(Part):
             await self._supervisor.run(deleting_controllers(*known))
 
     def _resources_of(self, store: Store) -> Registry:
-        sealed = SealedStore(store, self._encryption)
+        sealed = EncryptingStore(store, self._encryption)
         return Registry(sealed, self._clock, RandomIds(), self._leases, known=self._known)
 
     async def _lead(self, resources: Registry, store: Store) -> None:

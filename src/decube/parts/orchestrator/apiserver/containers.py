@@ -58,7 +58,7 @@ class Containers:
         if target.subresource != "log":
             client = WriteOptions(user=request.user, subresource=target.subresource)
             sent = _options_of(target, request)
-            await self._resources.review_connection(target.kind, target.place, sent, client)
+            await self._resources.admit_connect(target.kind, target.place, sent, client)
         if target.subresource == "proxy":
             return await self._proxy.answer(target, request)
         pod = await self._resources.get(target.kind, *target.place)

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.apiserver.parameters import check_delete_options
 from decube.parts.orchestrator.apiserver.reading import list_query
 from decube.parts.orchestrator.apiserver.writing import is_dry_run
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.registry.options import delete_options
+from decube.parts.orchestrator.registry.options import parse_delete_options
 from decube.parts.orchestrator.registry.storage.listing import Listing
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ class Deletions:
 def _options(query: Query, body: Body) -> DeleteOptions:
     """Read the options of a deletion in its body and URL. Raises `StatusError`."""
     try:
-        options = delete_options(body.object())
+        options = parse_delete_options(body.object())
     except msgspec.ValidationError as error:
         raise bad_request(f"the options of the deletion cannot be read: {error}") from error
     if "gracePeriodSeconds" in query:

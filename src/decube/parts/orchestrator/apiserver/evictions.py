@@ -9,7 +9,7 @@ import msgspec
 from decube.parts.orchestrator.apiserver.answers import Answer, json_answer
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.eviction import evict
-from decube.parts.orchestrator.registry.options import delete_options
+from decube.parts.orchestrator.registry.options import parse_delete_options
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -33,7 +33,7 @@ class Evictions:
     async def answer(self, target: Target, sent: Object, client: WriteOptions) -> Answer:
         """Evict a pod. Raises `Refused`."""
         try:
-            options = delete_options(sent.get("deleteOptions") or {})
+            options = parse_delete_options(sent.get("deleteOptions") or {})
         except msgspec.ValidationError as error:
             raise bad_request(f"the options of the deletion cannot be read: {error}") from error
         pod = await self._resources.get(target.kind, *target.place)
@@ -42,7 +42,7 @@ class Evictions:
             "namespace": target.namespace,
             "name": target.name,
         }
-        await self._resources.review_part(target.kind, {**sent, "metadata": metadata}, client)
+        await self._resources.admit_subresource(target.kind, {**sent, "metadata": metadata}, client)
         await evict(self._store, self._resources, self._clock, pod, options)
         status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
         return json_answer({**status, "code": _CREATED}, _CREATED)

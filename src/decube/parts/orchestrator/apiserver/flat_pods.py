@@ -101,7 +101,7 @@ class FlatPodWriter:
                 },
                 "target": {"apiVersion": "v1", "kind": "Node", "name": patch.node_name},
             }
-            await self._resources.review_part(PODS, binding, options)
+            await self._resources.admit_subresource(PODS, binding, options)
             await self._resources.bind(target.place, binding, options)
             return
 

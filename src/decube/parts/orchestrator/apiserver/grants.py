@@ -19,7 +19,7 @@ from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.field_errors import shown
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, kind_of
-from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION, collected_rules
+from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -56,13 +56,13 @@ class Grants:
             if own.allows(Attributes(binding, name=reference["name"])):
                 return
             role = await self._resources.get(roles, namespace, reference["name"])
-            others = await self._known.all(CLUSTER_ROLES) if AGGREGATION in role else ()
-            granted = _rules(collected_rules(role, others))
+            others = await self._known.all(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
+            granted = _rules(aggregated_rules(role, others))
         elif own.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
             return
         else:
             granted = _rules(item.get("rules"))
-            is_collecting = any(AGGREGATION in one for one in (item, before or {}))
+            is_collecting = any(AGGREGATION_RULE in one for one in (item, before or {}))
             if is_collecting and not all(map(own.allows, actions(EVERYTHING))):
                 text = "must have cluster-admin privileges to use the aggregationRule"
                 raise forbidden(kind, name, text)

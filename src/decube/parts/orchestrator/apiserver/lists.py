@@ -10,8 +10,8 @@ from decube.kit.offload import offload
 from decube.parts.orchestrator.apiserver.accept import wanted_form
 from decube.parts.orchestrator.apiserver.answers import Answer, Pieces, with_warnings
 from decube.parts.orchestrator.apiserver.tables.answers import partial, table_json
-from decube.parts.orchestrator.registry.storage.rows import answered, decode
-from decube.parts.orchestrator.registry.storage.unreadable import describe
+from decube.parts.orchestrator.registry.storage.rows import decode, response_json
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ async def list_answer(
 def _warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
     """Return the warnings that name the rows which a list leaves out."""
     keys = sorted(unreadable)[:_WARNINGS_MAX]
-    warnings = [describe(kind, key, unreadable[key]) for key in keys]
+    warnings = [unreadable_message(kind, key, unreadable[key]) for key in keys]
     if more := len(unreadable) - len(keys):
         warnings.append(f"{more} more {kind.title} are unreadable")
     return warnings
@@ -98,7 +98,7 @@ class _Lines:
         if self._form == "PartialObjectMetadata":
             items = [partial(decode(kind, row.value, row.mod_revision)) for row in rows]
             return msgspec.json.encode(items)[1:-1]
-        return b",".join([answered(kind, row.value, row.mod_revision) for row in rows])
+        return b",".join([response_json(kind, row.value, row.mod_revision) for row in rows])
 
 
 def _opened(head: dict[str, Any]) -> bytes:

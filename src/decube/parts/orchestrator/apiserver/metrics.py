@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
-from decube.parts.orchestrator.registry.storage.selection import read_selection
+from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.parts.orchestrator.usage.kinds import GROUPS
 from decube.parts.orchestrator.usage.reports import Reports, read_reports
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.parts.orchestrator.usage.reports import ContainerUsage, NodeUsage, Usage
 
 _CREATED: Final = 201
@@ -87,7 +87,7 @@ class Metrics:
             if item is None:
                 raise not_found(target.kind, target.name)
             return [item]
-        selection = read_selection(
+        selection = parse_predicate(
             kind, query.get("labelSelector", ""), query.get("fieldSelector", "")
         )
         place = target.namespace
@@ -99,7 +99,7 @@ class Metrics:
         ]
         return [item for item in found if item is not None]
 
-    def _item(self, target: Target, entry: Entry[View]) -> Object | None:
+    def _item(self, target: Target, entry: Entry[ObjectView]) -> Object | None:
         """Return what is measured of a node or pod, None without a recent report."""
         if target.kind.is_namespaced:
             place = PODS.identity(entry.row.key)

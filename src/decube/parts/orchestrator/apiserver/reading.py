@@ -14,11 +14,11 @@ from decube.parts.orchestrator.apiserver.lists import list_answer
 from decube.parts.orchestrator.apiserver.parameters import check_list_options
 from decube.parts.orchestrator.apiserver.tables.answers import partial, table_json
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.cache.node_listing import listing_of
+from decube.parts.orchestrator.registry.cache.node_listing import open_listing
 from decube.parts.orchestrator.registry.storage.listing import ListQuery
-from decube.parts.orchestrator.registry.storage.rows import answered, decode, read_row
-from decube.parts.orchestrator.registry.storage.selection import read_selection
-from decube.parts.orchestrator.registry.storage.versioned_store import rows_in_version, store_of
+from decube.parts.orchestrator.registry.storage.rows import decode, read_row, response_json
+from decube.parts.orchestrator.registry.storage.selection import parse_predicate
+from decube.parts.orchestrator.registry.storage.versioned_store import rows_in_version, store_for
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.store.types import LATEST, KeyRange, RangeRequest
 
@@ -30,10 +30,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.limits import Limits
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.registry.cache.listers import Listers
-    from decube.parts.orchestrator.registry.cache.watch_cache import Change
+    from decube.parts.orchestrator.registry.cache.watch_cache import WatchEvent
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.storage.listing import Listing
-    from decube.parts.orchestrator.registry.storage.selection import Selection
+    from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
@@ -62,7 +62,9 @@ class Reads:
         # The defaults of a custom kind are applied at each read.
         weight = 0 if kind.custom is None else await weight_of(kind, row.value)
         if form == "object":
-            return Answer(200, await offload(weight, answered, kind, row.value, row.mod_revision))
+            return Answer(
+                200, await offload(weight, response_json, kind, row.value, row.mod_revision)
+            )
         item = await offload(weight, decode, kind, row.value, row.mod_revision)
         if form == "PartialObjectMetadata":
             return json_answer(partial(item))
@@ -70,7 +72,7 @@ class Reads:
         return json_answer(self.table(target, query, [row], version))
 
     def _store_of(self, target: Target) -> Store:
-        return store_of(self._store, target.kind, self.known)
+        return store_for(self._store, target.kind, self.known)
 
     def table(
         self, target: Target, query: Query, rows: list[KeyValue], metadata: dict[str, Any]
@@ -87,7 +89,7 @@ class Reads:
         if wanted := request.query.number("resourceVersion"):
             await self._check_reached(wanted)
         query = list_query(target, request.query)
-        listing = listing_of(self._store_of(target), self._feeds.of(target.kind), query)
+        listing = open_listing(self._store_of(target), self._feeds.of(target.kind), query)
         return await list_answer(target.kind, listing, request, self._clock.now())
 
     async def _check_reached(self, wanted: int) -> None:
@@ -115,7 +117,7 @@ class Reads:
         seen = 0 if query.flag("sendInitialEvents") else query.number("resourceVersion")
         present: AsyncGenerator[bytes] | None = None
         if not seen:
-            listing = listing_of(self._store_of(target), feed, list_query(target, query, limit=0))
+            listing = open_listing(self._store_of(target), feed, list_query(target, query, limit=0))
             rows = await listing.next()
             seen = listing.revision
             is_wanted = query.flag("sendInitialEvents") or "sendInitialEvents" not in query
@@ -169,7 +171,7 @@ class _Lines:
         if self._query.flag("sendInitialEvents"):
             yield self.bookmark(listing.revision, is_initial_end=True)
 
-    async def of_next(self, changes: list[Change]) -> bytes:
+    async def of_next(self, changes: list[WatchEvent]) -> bytes:
         """Remove the first changes and return their lines, so that an idle watch keeps none."""
         if self._is_converted:
             try:
@@ -186,7 +188,7 @@ class _Lines:
         del changes[:count]
         return b"".join(lines)
 
-    def of_change(self, change: Change) -> bytes:
+    def of_change(self, change: WatchEvent) -> bytes:
         what = change.seen_by(self.selection)
         if not what:
             return b""
@@ -195,7 +197,7 @@ class _Lines:
         entry = change.before if change.after is None else change.after
         return b"" if entry is None else self.of_row(what, entry.row)
 
-    async def _of_converted(self, change: Change) -> bytes:
+    async def _of_converted(self, change: WatchEvent) -> bytes:
         """Return the line of a change in the version of the kind. Raises `StatusError`."""
         what = change.seen_by(self.selection)
         entry = change.before if change.after is None else change.after
@@ -209,7 +211,7 @@ class _Lines:
     def of_row(self, what: str, row: KeyValue) -> bytes:
         kind = self._target.kind
         if self._form == "object":
-            item: Any = msgspec.Raw(answered(kind, row.value, row.mod_revision))
+            item: Any = msgspec.Raw(response_json(kind, row.value, row.mod_revision))
         elif self._form == "PartialObjectMetadata":
             item = partial(decode(kind, row.value, row.mod_revision))
         else:
@@ -240,11 +242,11 @@ async def _only(line: bytes) -> AsyncGenerator[bytes]:
     yield line
 
 
-def _selection(target: Target, query: Query) -> Selection:
+def _selection(target: Target, query: Query) -> SelectionPredicate:
     fields = query.get("fieldSelector", "")
     if target.name:
         fields = f"metadata.name={target.name}" + (f",{fields}" if fields else "")
-    return read_selection(target.kind, query.get("labelSelector", ""), fields)
+    return parse_predicate(target.kind, query.get("labelSelector", ""), fields)
 
 
 def list_query(target: Target, query: Query, limit: int | None = None) -> ListQuery:

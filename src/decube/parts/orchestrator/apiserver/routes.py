@@ -45,7 +45,7 @@ from decube.parts.orchestrator.identity.revocations import Revocations
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.version import GIT_VERSION
-from decube.parts.orchestrator.registry.storage.node_leases import RepeatedRenewals
+from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache
 
 if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
@@ -63,7 +63,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeases
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.parts.orchestrator.usage.reports import Usage
 
 VERSION: Final = {
@@ -93,7 +93,7 @@ class Routes:
 
     def __init__(  # noqa: PLR0913 - the parts of the orchestrator
         self,
-        store: NodeLeases,
+        store: NodeLeaseStore,
         resources: Registry,
         feeds: WatchCaches,
         *,
@@ -123,7 +123,7 @@ class Routes:
         self._reads = Reads(store, feeds, known, clock, limits)
         self._resources = resources
         self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
-        self._writes = Writes(resources, RepeatedRenewals(store))
+        self._writes = Writes(resources, RenewalCache(store))
         self._deletions = Deletions(store, resources, clock)
         self._scaling = Scaling(resources, clock)
         self._evictions = Evictions(store, resources, clock)

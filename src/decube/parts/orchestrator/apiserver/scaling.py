@@ -12,9 +12,9 @@ from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.registry.apply import apply
-from decube.parts.orchestrator.registry.patches.json_patch import apply_operations
-from decube.parts.orchestrator.registry.patches.merge_patch import merge
-from decube.parts.orchestrator.registry.scale import scale_of, scaled
+from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
+from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
+from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -64,12 +64,12 @@ class Scaling:
             if target.verb == "update":
                 after = sent
             elif content_type.startswith(_OPERATIONS):
-                after = apply_operations(before, sent)
+                after = apply_json_patch(before, sent)
             else:
-                after = merge(before, sent)
+                after = apply_merge_patch(before, sent)
             version = after.get("metadata", {}).get("resourceVersion", "")
             metadata = {**item["metadata"], "resourceVersion": version}
-            return scaled({**item, "metadata": metadata}, _replicas(target, after), custom)
+            return with_replicas({**item, "metadata": metadata}, _replicas(target, after), custom)
 
         item = await self._resources.update(target.kind, target.place, change, options)
         return json_answer(scale_of(item, custom))
@@ -84,7 +84,7 @@ class Scaling:
         metadata = {**(sent.get("metadata") or {}), **place}
         config = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata}
         if "replicas" in sent.get("spec", {}):
-            config = scaled({**config, "spec": {}}, number, kind.custom)
+            config = with_replicas({**config, "spec": {}}, number, kind.custom)
         item, _ = await apply(self._resources, kind, target.place, config, options)
         return json_answer(scale_of(item, kind.custom))
 

@@ -12,12 +12,14 @@ from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.apply import apply
-from decube.parts.orchestrator.registry.options import Validation, WriteOptions
-from decube.parts.orchestrator.registry.patches.json_patch import apply_operations
-from decube.parts.orchestrator.registry.patches.merge_patch import merge
-from decube.parts.orchestrator.registry.patches.strategic_merge import patch_object
-from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE as NODE_LEASES
-from decube.parts.orchestrator.registry.storage.node_leases import read_renewal
+from decube.parts.orchestrator.registry.options import FieldValidation, WriteOptions
+from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
+from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
+from decube.parts.orchestrator.registry.patches.strategic_merge import apply_strategic_merge_patch
+from decube.parts.orchestrator.registry.storage.node_leases import (
+    NODE_LEASE_NAMESPACE as NODE_LEASES,
+)
+from decube.parts.orchestrator.registry.storage.node_leases import parse_renewal
 from decube.parts.orchestrator.registry.strategies.core.nodes import keep_pods_away
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
 
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.node_leases import RepeatedRenewals
+    from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache
 
 _OK, _CREATED = 200, 201
 _SUCCESS: Final = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
@@ -47,7 +49,7 @@ _CREATED_BY_UPDATE: Final = frozenset(
     }
 )
 """The kinds whose objects a PUT creates if they are missing."""
-_VALIDATIONS: Final[dict[str, Validation]] = {
+_VALIDATIONS: Final[dict[str, FieldValidation]] = {
     "": "Warn", "Strict": "Strict", "Warn": "Warn", "Ignore": "Ignore"
 }  # fmt: skip
 
@@ -55,7 +57,7 @@ _VALIDATIONS: Final[dict[str, Validation]] = {
 class Writes:
     """Serves requests that change objects."""
 
-    def __init__(self, resources: Registry, renewals: RepeatedRenewals) -> None:
+    def __init__(self, resources: Registry, renewals: RenewalCache) -> None:
         self._resources = resources
         self._renewals = renewals
 
@@ -81,7 +83,7 @@ class Writes:
         options: WriteOptions,
     ) -> Answer:
         """Serve an update of a node lease, which is nearly always its next renewal."""
-        key, renewal = LEASES.key(*target.place), read_renewal(content, content_type, options)
+        key, renewal = LEASES.key(*target.place), parse_renewal(content, content_type, options)
         if renewal is not None and (lease := await self._renewals.answer(key, renewal)):
             return json_answer(lease)
         answer = await self._answer(target, query, content, content_type, options)
@@ -122,7 +124,7 @@ class Writes:
             pod = target.name or item.get("metadata", {}).get("name", "")
             ensure_name_and_namespace(kind, item, target.namespace, pod)
             options.created_name = pod
-            await self._resources.review_part(kind, item, options)
+            await self._resources.admit_subresource(kind, item, options)
             await self._resources.bind((target.namespace, pod), item, options)
             return json_answer(_SUCCESS, _CREATED)
         ensure_name_and_namespace(kind, item, target.namespace or "default")
@@ -197,14 +199,14 @@ def _patch(target: Target, patch: Any, content_type: str) -> Callable[[Object], 
     """Return the function that applies a patch. Raises `StatusError`."""
     media = content_type.partition(";")[0].strip()
     if media == "application/json-patch+json":
-        return lambda item: apply_operations(item, patch)
+        return lambda item: apply_json_patch(item, patch)
     if not isinstance(patch, dict):
         raise bad_request("a patch is an object")
     if media == "application/merge-patch+json":
-        return lambda item: merge(item, patch)
+        return lambda item: apply_merge_patch(item, patch)
     if media == "application/strategic-merge-patch+json" and target.kind.custom is None:
         struct = type_of(target.kind.api_version, target.kind.kind)
-        return lambda item: patch_object(item, patch, struct)
+        return lambda item: apply_strategic_merge_patch(item, patch, struct)
     strategic = "" if target.kind.custom else "application/strategic-merge-patch+json, "
     raise StatusError(
         "UnsupportedMediaType",

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
     from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 
@@ -40,7 +40,7 @@ class PolicyTypes:
         self,
         resources: Registry,
         feeds: WatchCaches,
-        process: RuleProcess,
+        process: CelEvaluator,
         clock: Clock,
         status: ControllerStatus | None = None,
     ) -> None:
@@ -103,7 +103,7 @@ class PolicyTypes:
 
 
 async def warnings_about(
-    policy: Object, catalogue: Catalogue, process: RuleProcess
+    policy: Object, catalogue: Catalogue, process: CelEvaluator
 ) -> list[dict[str, str]]:
     """Return the warnings about the expressions of a policy."""
     spec = policy["spec"]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, change_of
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES
-from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION, collected_rules
+from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
-_FIELD: Final = f'"{AGGREGATION}"'.encode()
+_FIELD: Final = f'"{AGGREGATION_RULE}"'.encode()
 
 
 class RoleAggregation:
@@ -31,7 +31,7 @@ class RoleAggregation:
     specs_only: tuple[ResourceKind, ...] = ()
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return all aggregated roles."""
         return [
@@ -40,14 +40,14 @@ class RoleAggregation:
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the change of the rules."""
-        if AGGREGATION not in item:
+        if AGGREGATION_RULE not in item:
             return Plan()
-        rules = collected_rules(item, list(world.all(self.kind)))
+        rules = aggregated_rules(item, list(world.all(self.kind)))
         if rules == (item.get("rules") or []):
             return Plan()
 
         def change(role: Object) -> Object:
-            is_same = role.get(AGGREGATION) == item[AGGREGATION]
+            is_same = role.get(AGGREGATION_RULE) == item[AGGREGATION_RULE]
             return {**role, "rules": rules} if is_same else role
 
         return Plan([change_of(item, change)])

@@ -14,7 +14,9 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import FINALIZER
+from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
+    CLEANUP_FINALIZER,
+)
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -25,9 +27,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
+    from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _AT_ONCE: Final = 1000
 _AGAIN_S: Final = 0.2
@@ -42,11 +44,11 @@ class CustomResourceDefinitions:
     uses: tuple[ResourceKind, ...] = ()
     specs_only: tuple[ResourceKind, ...] = ()
 
-    def __init__(self, relations: Relations) -> None:
+    def __init__(self, relations: OwnerGraph) -> None:
         self._relations = relations
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return all definitions of the group: a name can be free now."""
         group = name_of(world.read(kind, entry)).partition(".")[2]
@@ -63,11 +65,11 @@ class CustomResourceDefinitions:
         return Plan([status_change(item, status)] if status != item["status"] else [])
 
     def _end(self, item: Object, world: Snapshot) -> Plan:
-        if FINALIZER not in item["metadata"].get("finalizers", ()):
+        if CLEANUP_FINALIZER not in item["metadata"].get("finalizers", ()):
             return Plan()
         content = list(self._content(item))
         if not content:
-            change = without_finalizer(FINALIZER, uid_of(item))
+            change = without_finalizer(CLEANUP_FINALIZER, uid_of(item))
             return Plan([change_of(item, change, guard=self._is_empty(item))], _AGAIN_S)
         text = "CustomResource deletion is in progress"
         new = _condition("Terminating", "True", "InstanceDeletionInProgress", text, world)
@@ -77,7 +79,7 @@ class CustomResourceDefinitions:
         removals = [self._removal(entry) for entry in content if not entry.view.is_deleted]
         return Plan([*steps, *removals[:_AT_ONCE]], _AGAIN_S)
 
-    def _content(self, item: Object) -> Iterator[Entry[Relative]]:
+    def _content(self, item: Object) -> Iterator[Entry[GraphNode]]:
         """Return the objects of a definition."""
         spec = item["spec"]
         return self._relations.of_kind(spec["group"], spec["names"]["plural"])
@@ -91,7 +93,7 @@ class CustomResourceDefinitions:
 
         return check
 
-    def _removal(self, entry: Entry[Relative]) -> Remove:
+    def _removal(self, entry: Entry[GraphNode]) -> Remove:
         kind = self._relations.kind_at(entry.row.key)
         return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
 

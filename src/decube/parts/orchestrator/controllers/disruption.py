@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _SCALED: Final = {one.kind: one for one in (REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)}
 _CUSTOM_S: Final = 5.0
@@ -53,7 +53,7 @@ class DisruptionBudgets:
         self._catalogue = catalogue
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the budgets of a pod, and all of a namespace for what scales pods."""
         namespace, name = kind.identity(entry.row.key)

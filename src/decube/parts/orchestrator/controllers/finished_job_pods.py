@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 
 class FinishedJobPods:
@@ -31,7 +31,7 @@ class FinishedJobPods:
     specs_only: tuple[ResourceKind, ...] = ()
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a pod of a Job or of none, or the pods of a Job that is gone or over."""
         if kind is PODS:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _TYPE: Final = b'"LoadBalancer"'
 _EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
@@ -35,7 +35,7 @@ class LoadBalancers:
     specs_only = (NODES,)
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a Service, that of a slice, or for a node all of this type."""
         namespace, name = kind.identity(entry.row.key)

@@ -44,7 +44,7 @@ from decube.parts.orchestrator.controllers.volumes.protection import (
     ClaimProtection,
     VolumeProtection,
 )
-from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterable
@@ -107,7 +107,7 @@ def controllers(
         return NodeMonitor(resources, feeds, clock, node_grace_s).run()
 
     def check_policy_types(status: ControllerStatus) -> Awaitable[None]:
-        return PolicyTypes(resources, feeds, RuleProcess(), clock, status).run()
+        return PolicyTypes(resources, feeds, CelEvaluator(), clock, status).run()
 
     return {
         **_with_garbage_collector(resources, feeds, clock, planned),

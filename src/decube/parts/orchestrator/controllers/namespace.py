@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.plan import Guard, Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
+    from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
 
 FINALIZER: Final = "kubernetes"
@@ -58,7 +58,7 @@ class Namespaces(OwnChanges):
 
     kind = NAMESPACES
 
-    def __init__(self, relations: Relations) -> None:
+    def __init__(self, relations: OwnerGraph) -> None:
         self._relations = relations
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
@@ -91,12 +91,12 @@ class Namespaces(OwnChanges):
 
         return check
 
-    def _removal(self, entry: Entry[Relative]) -> Remove:
+    def _removal(self, entry: Entry[GraphNode]) -> Remove:
         kind = self._relations.kind_at(entry.row.key)
         return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
 
     def _conditions(
-        self, item: Object, content: list[Entry[Relative]], world: Snapshot
+        self, item: Object, content: list[Entry[GraphNode]], world: Snapshot
     ) -> list[dict[str, Any]]:
         """Return the conditions that say what a namespace waits for."""
         kinds = Counter(self._relations.kind_at(entry.row.key) for entry in content)

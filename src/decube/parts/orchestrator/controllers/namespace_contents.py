@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 ACCOUNT: Final = "default"
 CERTIFICATES: Final = "kube-root-ca.crt"
@@ -39,7 +39,7 @@ class NamespaceContents:
         self._data = {"ca.crt": authority}
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a namespace, or that of an object which every namespace has."""
         namespace, name = kind.identity(entry.row.key)

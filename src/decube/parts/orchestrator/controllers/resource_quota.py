@@ -23,7 +23,11 @@ from decube.parts.orchestrator.model.resource_lists import (
     add_resources,
     format_resources,
 )
-from decube.parts.orchestrator.registry.quotas.evaluator import counts_of, is_in_scope, usage_of
+from decube.parts.orchestrator.registry.quotas.evaluator import (
+    matches_scopes,
+    object_count_usage,
+    usage_of,
+)
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -35,7 +39,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _MEASURED: Final = (PODS, PERSISTENT_VOLUME_CLAIMS, SERVICES)
 """The kinds whose objects use different amounts. Others are only counted."""
@@ -53,7 +57,7 @@ class Quotas:
         self._feeds = feeds
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a quota, or those that count an object."""
         namespace, name = kind.identity(entry.row.key)
@@ -93,7 +97,7 @@ class Quotas:
         for kind in _MEASURED:
             for entry in world.entries_in(kind, namespace):
                 found = world.read(kind, entry)
-                if is_in_scope(item, kind, found):
+                if matches_scopes(item, kind, found):
                     used = add_resources(used, usage_of(kind, found, world.now))
         spec = item["spec"]
         if not spec.get("scopes") and not spec.get("scopeSelector"):
@@ -108,10 +112,11 @@ class Quotas:
         for kind, number in kinds.items():
             if kind not in _MEASURED:
                 found |= {
-                    name: Quantity(one.nano * number) for name, one in counts_of(kind).items()
+                    name: Quantity(one.nano * number)
+                    for name, one in object_count_usage(kind).items()
                 }
         return found
 
 
 def _names(kinds: Iterable[ResourceKind]) -> set[str]:
-    return {name for kind in kinds for name in counts_of(kind)}
+    return {name for kind in kinds for name in object_count_usage(kind)}

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 TYPE: Final = "kubernetes.io/service-account-token"
 _NAME: Final = "kubernetes.io/service-account.name"
@@ -43,7 +43,7 @@ class TokenSecrets:
         self._authority = authority
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the Secret, or those of an account."""
         if kind is self.kind:
@@ -88,5 +88,5 @@ class TokenSecrets:
         return Plan([change_of(item, fill)])
 
 
-def _is_token(entry: Entry[View]) -> bool:
+def _is_token(entry: Entry[ObjectView]) -> bool:
     return TYPE.encode() in entry.row.value

@@ -93,7 +93,7 @@ def already_exists(kind: ResourceKind, name: str) -> StatusError:
     return StatusError("AlreadyExists", text, **_about(kind, name))
 
 
-def no_name_left(kind: ResourceKind, name: str) -> StatusError:
+def generate_name_conflict(kind: ResourceKind, name: str) -> StatusError:
     """Return the refusal if all generated names are in use."""
     text = (
         f'{kind.title} "{name}" already exists, the server was not able to generate a unique name '

@@ -23,7 +23,9 @@ from decube.parts.orchestrator.node_registry.nodes import (
     with_heartbeat,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE as NODE_LEASES
+from decube.parts.orchestrator.registry.storage.node_leases import (
+    NODE_LEASE_NAMESPACE as NODE_LEASES,
+)
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.types import Group
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.store.types import Revision
 
 _FINISHED: Final = ("Succeeded", "Failed")
@@ -151,7 +151,9 @@ class PolicyAddresses:
             for key in portion:
                 self._see_one(kind, kind.identity(key), cache.get(key))
 
-    def _see_one(self, kind: ResourceKind, place: ObjectKey, entry: Entry[View] | None) -> None:
+    def _see_one(
+        self, kind: ResourceKind, place: ObjectKey, entry: Entry[ObjectView] | None
+    ) -> None:
         if kind is PODS:
             self._see_pod(place, entry)
         elif kind is NETWORK_POLICIES:
@@ -159,7 +161,7 @@ class PolicyAddresses:
         else:
             self._groups.set_namespace(place[1], None if entry is None else entry.view.labels)
 
-    def _see_pod(self, place: ObjectKey, entry: Entry[View] | None) -> None:
+    def _see_pod(self, place: ObjectKey, entry: Entry[ObjectView] | None) -> None:
         after = None if entry is None else _pod(entry)
         before = self._groups.set_pod(place, after)
         if before and after and (before.node, before.labels) == (after.node, after.labels):
@@ -169,7 +171,7 @@ class PolicyAddresses:
             if reader.node in nodes:
                 self._plan(reader)
 
-    def _see_policy(self, place: ObjectKey, entry: Entry[View] | None) -> None:
+    def _see_policy(self, place: ObjectKey, entry: Entry[ObjectView] | None) -> None:
         namespace, name = place
         known = self._policies.setdefault(namespace, {})
         before = known.pop(name, None)
@@ -196,7 +198,7 @@ class PolicyAddresses:
         self._groups.need(reader, frozenset(needed))
 
 
-def _pod(entry: Entry[View]) -> Pod | None:
+def _pod(entry: Entry[ObjectView]) -> Pod | None:
     """Return what matters of a stored pod. None: another program has stored something else."""
     try:
         found = _POD.decode(entry.row.value)
@@ -215,7 +217,7 @@ def _pod(entry: Entry[View]) -> Pod | None:
     )
 
 
-def _policy(entry: Entry[View]) -> tuple[Selector, frozenset[Group]]:
+def _policy(entry: Entry[ObjectView]) -> tuple[Selector, frozenset[Group]]:
     """Return the pods of a stored policy, and the groups that it refers to."""
     policy = msgspec.json.decode(entry.row.value)
     try:

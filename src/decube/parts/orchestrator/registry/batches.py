@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.deletion import is_finished
 from decube.parts.orchestrator.registry.storage.rows import decode, encode, encode_change
-from decube.parts.orchestrator.registry.storage.transactions import is_at
+from decube.parts.orchestrator.registry.storage.transactions import revision_equals
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import (
     NO_LEASE,
@@ -35,14 +35,14 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import LeaseId
 
-AT_ONCE_MAX: Final = 127
+BATCH_SIZE_MAX: Final = 127
 """The operations in a transaction that every etcd allows, without one for the caller."""
-_CREATED_AT_ONCE: Final = AT_ONCE_MAX // 2
+_CREATED_AT_ONCE: Final = BATCH_SIZE_MAX // 2
 """Each may need a condition for its namespace too."""
 _ATTEMPTS_MAX: Final = 8
 
 
-class Update(NamedTuple):
+class BatchUpdate(NamedTuple):
     """A change of an object from its last known row.
 
     `change` returns None to leave the object as it is. An object that is marked for deletion goes
@@ -53,26 +53,26 @@ class Update(NamedTuple):
     change: Callable[[Object], Object | None]
 
 
-async def change_many(
-    store: Store, kind: ResourceKind, updates: Sequence[Update], *, together: bool = False
+async def update_many(
+    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, together: bool = False
 ) -> list[int]:
     """Change objects, and return the new revision of each; 0 for those that were not changed.
 
     With `together`, either all of them change or none. Raises `StatusError` if there are too many for
     that, or if others change the objects all the time.
     """
-    if together and len(updates) > AT_ONCE_MAX:
-        text = f"{len(updates)} objects cannot change together, at most {AT_ONCE_MAX} can"
+    if together and len(updates) > BATCH_SIZE_MAX:
+        text = f"{len(updates)} objects cannot change together, at most {BATCH_SIZE_MAX} can"
         raise StatusError("BadRequest", text)
     revisions: list[int] = []
-    for start in range(0, len(updates), AT_ONCE_MAX):
-        part = updates[start : start + AT_ONCE_MAX]
+    for start in range(0, len(updates), BATCH_SIZE_MAX):
+        part = updates[start : start + BATCH_SIZE_MAX]
         revisions += await _change_part(store, kind, part, together=together)
     return revisions
 
 
 async def _change_part(
-    store: Store, kind: ResourceKind, updates: Sequence[Update], *, together: bool
+    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, together: bool
 ) -> list[int]:
     """Change the objects of one transaction."""
     rows: dict[int, KeyValue] = {place: update.row for place, update in enumerate(updates)}
@@ -86,7 +86,9 @@ async def _change_part(
         if not writes or (together and len(writes) < len(updates)):
             return [0] * len(updates)
         reads = tuple(RangeRequest(range=KeyRange(rows[place].key)) for place in writes)
-        compares = tuple(is_at(rows[place].key, rows[place].mod_revision) for place in writes)
+        compares = tuple(
+            revision_equals(rows[place].key, rows[place].mod_revision) for place in writes
+        )
         answer = await store.txn(
             Txn(compares=compares, success=tuple(writes.values()), failure=reads)
         )
@@ -124,7 +126,7 @@ async def create_many(
                 except StatusError:
                     continue
                 key = kind.key(metadata.get("namespace", ""), metadata["name"])
-                compares |= {one.range.key: one for one in (is_at(key, 0), *exists)}
+                compares |= {one.range.key: one for one in (revision_equals(key, 0), *exists)}
                 puts.append(Put(key, encode(kind, item), lease))
             if not puts:
                 break

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.errors import (
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS, kind_of
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.batches import Update, change_many
+from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row
 from decube.parts.orchestrator.validation.formats import subdomain
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 
-def refusal(pod: Object, uid: str = "") -> str:
+def binding_conflict(pod: Object, uid: str = "") -> str:
     """Return why a pod cannot be assigned to a node, "" if it can."""
     metadata, spec = pod["metadata"], pod["spec"]
     name = metadata["name"]
@@ -45,7 +45,7 @@ def refusal(pod: Object, uid: str = "") -> str:
     return ""
 
 
-def bound(pod: Object, node: str, now: str) -> Object:
+def bound_pod(pod: Object, node: str, now: str) -> Object:
     """Return a pod on a node."""
     status = {**pod.get("status", {})}
     status.pop("nominatedNodeName", None)
@@ -64,10 +64,10 @@ async def bind(
     def assign(pod: Object) -> Object:
         if metadata.get("resourceVersion") not in (None, "", pod["metadata"]["resourceVersion"]):
             raise conflict(PODS, name)
-        if reason := refusal(pod, metadata.get("uid", "")):
+        if reason := binding_conflict(pod, metadata.get("uid", "")):
             text = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
             raise StatusError("Conflict", text, name=name, kind="pods/binding")
-        changed = bound(pod, node, now)
+        changed = bound_pod(pod, node, now)
         if metadata.get("annotations"):
             annotations = {**pod["metadata"].get("annotations", {}), **metadata["annotations"]}
             changed["metadata"] = {**pod["metadata"], "annotations": annotations}
@@ -76,7 +76,7 @@ async def bind(
     row = await read_row(store, PODS, *place)
     if is_dry_run:
         assign(decode(PODS, row.value, row.mod_revision))
-    elif not any(await change_many(store, PODS, [Update(row, assign)])):
+    elif not any(await update_many(store, PODS, [BatchUpdate(row, assign)])):
         raise not_found(PODS, name)
 
 

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.custom.schema.cel_rules import check_rul
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
 _ADMISSION: Final = "admissionregistration.k8s.io"
 _DEFINITIONS: Final = "customresourcedefinitions.apiextensions.k8s.io"
@@ -24,7 +24,7 @@ _DEFINITIONS: Final = "customresourcedefinitions.apiextensions.k8s.io"
 class RuleChecks:
     """Checks objects that are valid apart from their rules."""
 
-    def __init__(self, process: RuleProcess) -> None:
+    def __init__(self, process: CelEvaluator) -> None:
         self._process = process
 
     async def check(self, kind: ResourceKind, item: Object, before: Object | None) -> None:

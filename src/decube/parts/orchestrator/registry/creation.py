@@ -16,24 +16,24 @@ from decube.parts.orchestrator.model.errors import (
     StatusError,
     already_exists,
     forbidden,
-    no_name_left,
+    generate_name_conflict,
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
-from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
-from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, create_many
+from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.field_manager import track_create
 from decube.parts.orchestrator.registry.quotas.enforcer import Charging
 from decube.parts.orchestrator.registry.reservations import reserve
 from decube.parts.orchestrator.registry.storage.rows import encode, limited
 from decube.parts.orchestrator.registry.storage.transactions import (
-    Besides,
+    ExtraOperations,
     Namespaces,
-    is_at,
+    revision_equals,
     row_in,
 )
-from decube.parts.orchestrator.registry.storage.versioned_store import as_written, store_of
+from decube.parts.orchestrator.registry.storage.versioned_store import as_written, store_for
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.parts.orchestrator.validation.metadata import (
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.chain import Reviews
+    from decube.parts.orchestrator.registry.admission.chain import Admission
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel_validation import RuleChecks
     from decube.parts.orchestrator.registry.options import WriteOptions
@@ -73,7 +73,7 @@ class Creation:
         ids: Ids,
         *,
         known: Listers | None,
-        reviews: Reviews,
+        reviews: Admission,
         rule_checks: RuleChecks,
         expiry: Expiry,
     ) -> None:
@@ -92,7 +92,7 @@ class Creation:
         item = await self._complete(kind, sent, options)
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not sent["metadata"].get("name")
-        store, is_taken = store_of(self._store, kind, self._known), False
+        store, is_taken = store_for(self._store, kind, self._known), False
         for attempt in range(_ATTEMPTS_MAX):
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
             exists = await self._namespaces.condition(kind, metadata)
@@ -104,8 +104,10 @@ class Creation:
                 if (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise already_exists(kind, metadata["name"])
                 return made
-            compares = (is_at(key, 0), *exists, *besides.compares)
-            answer = await self._insert(store, kind, made, Besides(compares, besides.writes))
+            compares = (revision_equals(key, 0), *exists, *besides.compares)
+            answer = await self._insert(
+                store, kind, made, ExtraOperations(compares, besides.writes)
+            )
             if answer.succeeded:
                 metadata["resourceVersion"] = str(answer.revision)
                 return await as_written(store, made)
@@ -118,7 +120,7 @@ class Creation:
             else:
                 raise already_exists(kind, metadata["name"])
         if is_taken:
-            raise no_name_left(kind, metadata["name"])
+            raise generate_name_conflict(kind, metadata["name"])
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
@@ -137,7 +139,7 @@ class Creation:
         """
         item = await self._complete(kind, sent, options)
         size = len(limited(encode(kind, item)))
-        at_once = max(1, min(AT_ONCE_MAX, _COPIED_BYTES_MAX // size))
+        at_once = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revision, names = 0, list[str]()
         while len(names) < number:
             try:
@@ -167,7 +169,7 @@ class Creation:
                 )
                 for name in names
             ]
-            compares = (*(is_at(put.key, 0) for put in puts), *exists)
+            compares = (*(revision_equals(put.key, 0) for put in puts), *exists)
             answer = await self._store.txn(Txn(compares=compares, success=tuple(puts)))
             if answer.succeeded:
                 if self._known is not None:
@@ -190,7 +192,7 @@ class Creation:
         weight = await weight_of(kind, sent)
         uid, now = self._ids.uid(), rfc3339(self._clock.now())
         item = await offload(weight, _defaulted, kind, sent, options, (uid, now), weight)
-        request = AdmissionRequest(
+        request = AdmissionAttributes(
             kind=kind, operation="CREATE", item=item, old=None, client=options
         )
         item = await self._reviews.change(request)
@@ -201,7 +203,7 @@ class Creation:
         return item
 
     async def _insert(
-        self, store: Store, kind: ResourceKind, item: Object, besides: Besides
+        self, store: Store, kind: ResourceKind, item: Object, besides: ExtraOperations
     ) -> TxnResult:
         """Write a new object, and charge quotas for it. Raises `StatusError`.
 

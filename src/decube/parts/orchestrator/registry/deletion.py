@@ -21,13 +21,13 @@ from decube.parts.orchestrator.registry.storage.rows import (
     encode_change,
     read_unchecked_row,
 )
-from decube.parts.orchestrator.registry.storage.transactions import NOTHING, swap
+from decube.parts.orchestrator.registry.storage.transactions import NO_EXTRA_OPERATIONS, swap
 from decube.parts.orchestrator.registry.storage.unreadable import (
-    describe,
     object_name,
+    unreadable_message,
     unreadable_reason,
 )
-from decube.parts.orchestrator.registry.storage.versioned_store import store_of
+from decube.parts.orchestrator.registry.storage.versioned_store import store_for
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.store.types import Delete, KeyRange, Put
 
@@ -74,7 +74,7 @@ class Deletion:
         `review` gets the object before each try. Returns the last state, and whether the object is
         gone. With `prepare_removal`, an object that a full store cannot mark is removed after it.
         """
-        store = store_of(self._store, kind, self._known)
+        store = store_for(self._store, kind, self._known)
         row = await read_unchecked_row(store, kind, *place)
         for _ in range(_ATTEMPTS_MAX):
             write: Operation | None
@@ -88,7 +88,7 @@ class Deletion:
                 check_preconditions(kind, item, options)
                 await review(item)
                 write = self._deletion(kind, row, item, options)
-                besides = released(kind, item) if isinstance(write, Delete) else NOTHING
+                besides = released(kind, item) if isinstance(write, Delete) else NO_EXTRA_OPERATIONS
             is_gone = isinstance(write, Delete)
             if write is None or options.dry_run:
                 return item, is_gone
@@ -141,7 +141,7 @@ def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: Delete
     """Return what stands for an unreadable row that can be deleted. Raises `StatusError`."""
     if options.preconditions.get("uid"):
         # The caller means an object that it has read, and this row may be another one.
-        raise StatusError("InternalError", describe(kind, row.key, reason))
+        raise StatusError("InternalError", unreadable_message(kind, row.key, reason))
     if options.propagation_policy == "Orphan" or options.orphan_dependents:
         raise bad_request(
             f"{object_name(kind, row.key)} is unreadable, so its dependents cannot be orphaned: "

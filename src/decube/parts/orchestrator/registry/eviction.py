@@ -24,8 +24,8 @@ from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptio
 from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
 from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.registry.storage.rows import decode
-from decube.parts.orchestrator.registry.storage.selection import Selection
-from decube.parts.orchestrator.registry.storage.unreadable import describe
+from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -95,10 +95,12 @@ def _is_free(pod: Object, budget: Object) -> bool:
 async def _budgets_of(store: Store, pod: Object) -> list[Object]:
     """Return the budgets that select a pod."""
     metadata = pod["metadata"]
-    query = ListQuery(namespace=metadata["namespace"], selection=Selection(POD_DISRUPTION_BUDGETS))
+    query = ListQuery(
+        namespace=metadata["namespace"], selection=SelectionPredicate(POD_DISRUPTION_BUDGETS)
+    )
     page = await read_page(store, POD_DISRUPTION_BUDGETS, query)
     for key, reason in page.unreadable.items():  # it may protect this pod
-        raise StatusError("InternalError", describe(POD_DISRUPTION_BUDGETS, key, reason))
+        raise StatusError("InternalError", unreadable_message(POD_DISRUPTION_BUDGETS, key, reason))
     budgets = [decode(POD_DISRUPTION_BUDGETS, row.value, row.mod_revision) for row in page.rows]
     return [one for one in budgets if _selects(one, metadata.get("labels", {}))]
 

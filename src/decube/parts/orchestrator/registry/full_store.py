@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.kit.errors import Exhausted
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.store.protocol import Store
 
 _GROWTH_BYTES_MAX: Final = 4096
@@ -42,7 +42,7 @@ def is_full(error: Exhausted) -> bool:
     return error.details.get("reason") == QUOTA
 
 
-def advances_deletion(request: AdmissionRequest, growth_bytes: int) -> bool:
+def advances_deletion(request: AdmissionAttributes, growth_bytes: int) -> bool:
     """Return whether an update is a step of a deletion."""
     before, after = (request.old or {})["metadata"], (request.item or {})["metadata"]
     if growth_bytes > _GROWTH_BYTES_MAX:
@@ -54,7 +54,7 @@ def advances_deletion(request: AdmissionRequest, growth_bytes: int) -> bool:
     return _holds(after) < _holds(before) or _advances_local_volume(request)
 
 
-def _advances_local_volume(request: AdmissionRequest) -> bool:
+def _advances_local_volume(request: AdmissionAttributes) -> bool:
     """Return whether a controller requests the deletion of files, or an agent confirms that."""
     old, new = request.old or {}, request.item or {}
     if request.kind.title != "persistentvolumes" or not is_local(old):

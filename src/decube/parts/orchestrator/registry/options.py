@@ -9,7 +9,7 @@ import msgspec
 
 from decube.access.users import User
 
-Validation = Literal["Strict", "Warn", "Ignore"]
+FieldValidation = Literal["Strict", "Warn", "Ignore"]
 
 
 class WriteOptions(msgspec.Struct, kw_only=True):
@@ -28,7 +28,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
 
     user: User | None = None
     manager: str = ""
-    validation: Validation = "Warn"
+    validation: FieldValidation = "Warn"
     is_dry_run: bool = False
     subresource: str = ""
     is_applied: bool = False
@@ -52,12 +52,12 @@ class DeleteOptions(msgspec.Struct, kw_only=True):
     dry_run: list[str] = msgspec.field(default_factory=list, name="dryRun")
 
 
-def delete_options(found: dict[str, Any]) -> DeleteOptions:
+def parse_delete_options(found: dict[str, Any]) -> DeleteOptions:
     """Read the options in a body. Raises `msgspec.ValidationError`."""
     return msgspec.convert(found, DeleteOptions)
 
 
-def options_object(options: DeleteOptions) -> dict[str, Any]:
+def encode_delete_options(options: DeleteOptions) -> dict[str, Any]:
     """Return options as the API has them, without those that are not set."""
     found = msgspec.to_builtins(options)
     return {name: value for name, value in found.items() if value not in (None, "", {}, [])}

@@ -21,7 +21,11 @@ from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES
 from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS
 from decube.parts.orchestrator.registry.storage.rows import encode
-from decube.parts.orchestrator.registry.storage.transactions import NOTHING, Besides, is_at
+from decube.parts.orchestrator.registry.storage.transactions import (
+    NO_EXTRA_OPERATIONS,
+    ExtraOperations,
+    revision_equals,
+)
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
@@ -38,7 +42,7 @@ _NEW_MAX: Final = 118
 
 async def reserve(
     store: Store, kind: ResourceKind, item: Object, before: Object | None, *, is_sure: bool
-) -> tuple[Object, Besides]:
+) -> tuple[Object, ExtraOperations]:
     """Return a Service with all its numbers, and what else its transaction must do.
 
     Other kinds stay as they are. With `is_sure`, the reservations of others are read before. Raises
@@ -47,7 +51,7 @@ async def reserve(
     if kind is NODES:
         return item, _range_of_pods(item, before)
     if kind is not SERVICES:
-        return item, NOTHING
+        return item, NO_EXTRA_OPERATIONS
     own = _claims(before) if before else set()
     search = _Search(item, own, await _taken(store) if is_sure else set())
     search.fill(is_new=before is None)
@@ -61,7 +65,7 @@ async def reserve(
         *(put_address(address, item) for address in addresses),
         *_releases(old),
     )
-    return search.item, Besides(tuple(is_at(key, 0) for key in keys), writes)
+    return search.item, ExtraOperations(tuple(revision_equals(key, 0) for key in keys), writes)
 
 
 def _limit(reservations: int) -> None:
@@ -71,34 +75,42 @@ def _limit(reservations: int) -> None:
         )
 
 
-def released(kind: ResourceKind, item: Object) -> Besides:
+def released(kind: ResourceKind, item: Object) -> ExtraOperations:
     """Return what the transaction that deletes an object must do."""
     if kind is NODES:
         key = _range_key(item)
-        return Besides((), (Delete(KeyRange(key)),)) if key else NOTHING
-    return Besides((), _releases(sorted(_claims(item)))) if kind is SERVICES else NOTHING
+        return ExtraOperations((), (Delete(KeyRange(key)),)) if key else NO_EXTRA_OPERATIONS
+    return (
+        ExtraOperations((), _releases(sorted(_claims(item))))
+        if kind is SERVICES
+        else NO_EXTRA_OPERATIONS
+    )
 
 
-async def released_by_name(store: Store, kind: ResourceKind, place: tuple[str, str]) -> Besides:
+async def released_by_name(
+    store: Store, kind: ResourceKind, place: tuple[str, str]
+) -> ExtraOperations:
     """Return the same for an unreadable row: the reservations themselves name their holder."""
     if kind not in (NODES, SERVICES):
-        return NOTHING
+        return NO_EXTRA_OPERATIONS
     holder = "/".join(filter(None, place)).encode()
     found = await store.range(RangeRequest(range=KeyRange.prefix(_ROOT.encode())))
     names = [_name_of(row.key) for row in found.kvs if row.value == holder]
-    return Besides((), _releases(names[:_NEW_MAX]))
+    return ExtraOperations((), _releases(names[:_NEW_MAX]))
 
 
 def _name_of(key: bytes) -> str:
     return key.decode(errors="replace").removeprefix(_ROOT)
 
 
-def _range_of_pods(node: Object, before: Object | None) -> Besides:
+def _range_of_pods(node: Object, before: Object | None) -> ExtraOperations:
     """Return what reserves the range of a node that has just got one."""
     key = _range_key(node)
     if not key or (before is not None and _range_key(before)):
-        return NOTHING
-    return Besides((is_at(key, 0),), (Put(key, node["metadata"]["name"].encode()),))
+        return NO_EXTRA_OPERATIONS
+    return ExtraOperations(
+        (revision_equals(key, 0),), (Put(key, node["metadata"]["name"].encode()),)
+    )
 
 
 def _range_key(node: Object) -> bytes:

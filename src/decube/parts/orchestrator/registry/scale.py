@@ -8,7 +8,7 @@ import msgspec
 
 from decube.kit.errors import Invalid
 from decube.model.label_selector import LabelSelector
-from decube.parts.orchestrator.registry.custom.json_path import find
+from decube.parts.orchestrator.registry.custom.json_path import find_values
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -42,11 +42,11 @@ def _parts(item: Object) -> tuple[int, Object]:
     return spec.get("replicas", 0), scale
 
 
-def scaled(item: Object, number: int, custom: CustomType | None) -> Object:
+def with_replicas(item: Object, number: int, custom: CustomType | None) -> Object:
     """Return an object that wants another number of replicas."""
     if custom is None or custom.scale is None:
         return {**item, "spec": {**item["spec"], "replicas": number}}
-    return with_replicas(item, custom.scale, number)
+    return _with_custom_replicas(item, custom.scale, number)
 
 
 def _selector_text(selector: Any) -> str:  # noqa: ANN401 - that of any kind
@@ -68,7 +68,7 @@ def _selector_text(selector: Any) -> str:  # noqa: ANN401 - that of any kind
 
 def number_at(item: Object, path: str) -> int | None:
     """Return the number at a path, None if there is none."""
-    value = next(iter(find(item, path)), None)
+    value = next(iter(find_values(item, path)), None)
     return value if type(value) is int else None
 
 
@@ -76,13 +76,13 @@ def parts_of_scale(item: Object, scale: Scale) -> tuple[int, Object]:
     """Return how many replicas an object wants, and the status of its scale."""
     status: dict[str, Any] = {"replicas": number_at(item, scale.status_replicas_path) or 0}
     path = scale.label_selector_path
-    selector = next(iter(find(item, path)), "") if path else ""
+    selector = next(iter(find_values(item, path)), "") if path else ""
     if selector and isinstance(selector, str):
         status["selector"] = selector
     return number_at(item, scale.spec_replicas_path) or 0, status
 
 
-def with_replicas(item: Object, scale: Scale, number: int) -> Object:
+def _with_custom_replicas(item: Object, scale: Scale, number: int) -> Object:
     """Return an object that wants this number of replicas."""
     return _with_value(item, scale.spec_replicas_path.strip(".").split("."), number)
 

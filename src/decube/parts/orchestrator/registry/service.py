@@ -15,12 +15,12 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PRIORITY_CLASSES, RESOURCE_QUOTAS, built_in_kinds
-from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
-from decube.parts.orchestrator.registry.admission.chain import Reviews
+from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+from decube.parts.orchestrator.registry.admission.chain import Admission
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import check_node
-from decube.parts.orchestrator.registry.batches import change_many
+from decube.parts.orchestrator.registry.batches import update_many
 from decube.parts.orchestrator.registry.binding import bind
-from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 from decube.parts.orchestrator.registry.cel_validation import RuleChecks
 from decube.parts.orchestrator.registry.creation import Creation
 from decube.parts.orchestrator.registry.decoding import decode_request_object
@@ -31,15 +31,19 @@ from decube.parts.orchestrator.registry.full_store import (
     delete_contents,
     require_removable,
 )
-from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions, options_object
+from decube.parts.orchestrator.registry.options import (
+    DeleteOptions,
+    WriteOptions,
+    encode_delete_options,
+)
 from decube.parts.orchestrator.registry.reservations import released, reserve
 from decube.parts.orchestrator.registry.storage.rows import decode, encode_change, limited, read_row
-from decube.parts.orchestrator.registry.storage.transactions import Besides, Expiry, swap
+from decube.parts.orchestrator.registry.storage.transactions import Expiry, ExtraOperations, swap
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
 from decube.parts.orchestrator.registry.storage.versioned_store import (
     as_written,
     has_old_rows,
-    store_of,
+    store_for,
 )
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_VALUES
@@ -58,9 +62,9 @@ if TYPE_CHECKING:
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.batches import Update
+    from decube.parts.orchestrator.registry.batches import BatchUpdate
     from decube.parts.orchestrator.registry.cache.listers import Listers
-    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeases
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, Revision
 
@@ -86,7 +90,7 @@ class Registry:
         store: Store,
         clock: Clock,
         ids: Ids,
-        leases: NodeLeases | None = None,
+        leases: NodeLeaseStore | None = None,
         known: Listers | None = None,
     ) -> None:
         self._store = store
@@ -94,9 +98,9 @@ class Registry:
         self._known = known
         self._clock = clock
         self._expiry = Expiry(store, clock)
-        process = RuleProcess()
+        process = CelEvaluator()
         self._rule_checks = RuleChecks(process)
-        self._reviews = Reviews(known, process)
+        self._reviews = Admission(known, process)
         self._deletion = Deletion(store, clock, known)
         self._creation = Creation(
             store,
@@ -124,7 +128,7 @@ class Registry:
 
     async def get(self, kind: ResourceKind, namespace: str, name: str) -> Object:
         """Read an object. Raises `Refused`."""
-        row = await read_row(store_of(self._store, kind, self._known), kind, namespace, name)
+        row = await read_row(store_for(self._store, kind, self._known), kind, namespace, name)
         return decode(kind, row.value, row.mod_revision)
 
     async def create(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
@@ -153,7 +157,7 @@ class Registry:
         If others write the object at the same time, `change` is called again with their version.
         The resource version that it returns must be the current one, or missing.
         """
-        store = store_of(self._store, kind, self._known)
+        store = store_for(self._store, kind, self._known)
         row = await read_row(store, kind, *place)
         for attempt in range(_ATTEMPTS_MAX):
             before, after, weight = await _changed(kind, row, change, options)
@@ -162,7 +166,7 @@ class Registry:
                 raise conflict(kind, place[1])
             if self._leases is not None and self._leases.renew(row, after, before, options):
                 return {**before, "spec": after["spec"]}
-            request = AdmissionRequest(
+            request = AdmissionAttributes(
                 kind=kind, operation="UPDATE", item=after, old=before, client=options
             )
             now = self.timestamp
@@ -197,15 +201,17 @@ class Registry:
         store: Store,
         row: KeyValue,
         write: Operation,
-        besides: Besides,
-        request: AdmissionRequest,
+        besides: ExtraOperations,
+        request: AdmissionAttributes,
     ) -> int | KeyValue | None:
         """Write a changed object like `swap`, and charge quotas for it. Raises `Refused`."""
         kind = request.kind
         growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
         frees_space = isinstance(write, Delete) or advances_deletion(request, growth_bytes)
         async with self._creation.charging.charge(kind, request.item or {}, request.old) as charge:
-            both = Besides(besides.compares + charge.compares, besides.writes + charge.writes)
+            both = ExtraOperations(
+                besides.compares + charge.compares, besides.writes + charge.writes
+            )
             found = await swap(store, row, write, both, frees_space=frees_space)
             if self._known is not None and isinstance(found, int):
                 self._known.note(kind, found)
@@ -233,13 +239,13 @@ class Registry:
             reason = _PERMANENT.get((kind.title, name))
             if reason and client.user is not None and is_readable:
                 raise forbidden(kind, name, reason)
-            request = AdmissionRequest(
+            request = AdmissionAttributes(
                 kind=kind,
                 operation="DELETE",
                 item=None,
                 old=item,
                 client=msgspec.structs.replace(client, is_dry_run=bool(options.dry_run)),
-                details=options_object(options),
+                details=encode_delete_options(options),
             )
             if not is_readable:
                 # Webhooks and policies need the object, and would make the row undeletable.
@@ -269,17 +275,19 @@ class Registry:
         kinds = built_in_kinds() if self._known is None else self._known.kinds()
         await delete_contents(self._store, kinds, namespace, delete)
 
-    async def review_part(self, kind: ResourceKind, sent: Object, client: WriteOptions) -> None:
+    async def admit_subresource(
+        self, kind: ResourceKind, sent: Object, client: WriteOptions
+    ) -> None:
         """Review an eviction or a binding, which changes an object. Raises `Refused`."""
         await self._reviews.check(
-            AdmissionRequest(kind=kind, operation="CREATE", item=sent, old=None, client=client)
+            AdmissionAttributes(kind=kind, operation="CREATE", item=sent, old=None, client=client)
         )
 
-    async def review_connection(
+    async def admit_connect(
         self, kind: ResourceKind, place: tuple[str, str], sent: Object, client: WriteOptions
     ) -> None:
         """Review the options of `exec`, `attach`, port-forward or a proxy. Raises `Refused`."""
-        request = AdmissionRequest(
+        request = AdmissionAttributes(
             kind=kind,
             operation="CONNECT",
             item=sent,
@@ -290,11 +298,11 @@ class Registry:
         await self._reviews.change(request)
         await self._reviews.check(request)
 
-    async def change_many(
-        self, kind: ResourceKind, updates: Sequence[Update], *, together: bool = False
+    async def update_many(
+        self, kind: ResourceKind, updates: Sequence[BatchUpdate], *, together: bool = False
     ) -> list[int]:
         """Change many objects at once; see `batches.change_many`. Raises `Refused`."""
-        return await change_many(self._store, kind, updates, together=together)
+        return await update_many(self._store, kind, updates, together=together)
 
     async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:
         """Create objects that this server made; see `batches.create_many`."""
@@ -304,7 +312,7 @@ class Registry:
         """Assign a pod to a node. Raises `Refused`."""
         await bind(self._store, place, binding, self.timestamp, is_dry_run=options.is_dry_run)
 
-    async def _prepare(self, request: AdmissionRequest, now: str, weight: int) -> Object:
+    async def _prepare(self, request: AdmissionAttributes, now: str, weight: int) -> Object:
         """Return the object of an update as its rules want it. Raises `Refused`."""
         before = request.old or {}
         await offload(weight, _default_update, request, now)
@@ -333,7 +341,7 @@ async def _changed(
     return before, await offload(weight, decode_request_object, kind, sent, options, before), weight
 
 
-def _default_update(request: AdmissionRequest, now: str) -> None:
+def _default_update(request: AdmissionAttributes, now: str) -> None:
     """Make the object of an update what admission sees."""
     after, before, rules = request.item or {}, request.old or {}, strategy_of(request.kind)
     preserve_system_fields(after["metadata"], before["metadata"])
@@ -343,7 +351,7 @@ def _default_update(request: AdmissionRequest, now: str) -> None:
     track_update(request.kind, after, before, request.client, now)
 
 
-def _validate_update(request: AdmissionRequest, *, is_mutated: bool) -> None:
+def _validate_update(request: AdmissionAttributes, *, is_mutated: bool) -> None:
     """Complete the object of an update after admission, and validate it. Raises `Refused`."""
     after, before, rules = request.item or {}, request.old or {}, strategy_of(request.kind)
     subresource = request.client.subresource

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.reconcile.supervisor import ControllerStatus
 
 
@@ -41,7 +41,7 @@ async def run_scheduler(
     await Scheduler(resources, feeds, clock, status).run()
 
 
-async def _wait_for_first(cache: Cache[View]) -> None:
+async def _wait_for_first(cache: Cache[ObjectView]) -> None:
     """Return when a cache has an object."""
     await cache.wait_until_loaded()
     if not len(cache):

@@ -12,8 +12,8 @@ from decube.parts.orchestrator.model.conditions import pod_condition, with_condi
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
-from decube.parts.orchestrator.registry.batches import AT_ONCE_MAX, Update
-from decube.parts.orchestrator.registry.binding import bound, refusal
+from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, BatchUpdate
+from decube.parts.orchestrator.registry.binding import binding_conflict, bound_pod
 from decube.parts.orchestrator.registry.event_recording import Event, Reference
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.scheduler.following import SCHEDULER
@@ -45,11 +45,11 @@ class Writer:
     ) -> list[int]:
         """Assign pods to nodes. Returns the revision of each write, 0 for those that failed."""
         now = rfc3339(self._clock.now())
-        updates = [Update(pod.row, _assignment(pod, node, now)) for pod, node in bindings]
+        updates = [BatchUpdate(pod.row, _assignment(pod, node, now)) for pod, node in bindings]
         # A larger group needs several transactions.
-        together = together and len(updates) <= AT_ONCE_MAX
+        together = together and len(updates) <= BATCH_SIZE_MAX
         try:
-            revisions = await self._resources.change_many(PODS, updates, together=together)
+            revisions = await self._resources.update_many(PODS, updates, together=together)
         except (StatusError, DecubeError) as error:
             _log.warning("pods could not be bound", number=len(updates), error=str(error))
             return [0] * len(updates)
@@ -70,9 +70,9 @@ class Writer:
             self._events.record(Event(about, "FailedScheduling", text, "Scheduling", "Warning"))
             if failure.message != pod.message:
                 pod.message = failure.message
-                updates.append(Update(pod.row, _explanation(failure, now)))
+                updates.append(BatchUpdate(pod.row, _explanation(failure, now)))
         try:
-            await self._resources.change_many(PODS, updates)
+            await self._resources.update_many(PODS, updates)
             for failure in failures:
                 for place, victim in failure.victims:
                     if not victim.demand.is_terminating:
@@ -159,7 +159,7 @@ def _annotated(item: Object, annotations: dict[str, str]) -> Object:
 
 def _assignment(waiting: Waiting, node: str, now: str) -> Callable[[Object], Object | None]:
     def assign(pod: Object) -> Object | None:
-        return None if refusal(pod, waiting.uid) else bound(pod, node, now)
+        return None if binding_conflict(pod, waiting.uid) else bound_pod(pod, node, now)
 
     return assign
 
@@ -173,7 +173,7 @@ def _explanation(failure: Failure, now: str) -> Callable[[Object], Object | None
     }
 
     def explain(pod: Object) -> Object | None:
-        if refusal(pod, failure.pod.uid):
+        if binding_conflict(pod, failure.pod.uid):
             return None
         status = {**pod.get("status", {})}
         status["conditions"] = with_condition(status.get("conditions"), pod_condition(new, now))

@@ -10,12 +10,12 @@ from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE
+from decube.parts.orchestrator.registry.storage.node_leases import NODE_LEASE_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-PATH = f"/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases"
+PATH = f"/apis/coordination.k8s.io/v1/namespaces/{NODE_LEASE_NAMESPACE}/leases"
 
 
 class Node:
@@ -48,7 +48,9 @@ async def node() -> AsyncIterator[Node]:
         api = OwnApi(store)
         await api.start()
         spaces = kind_of("v1", "Namespace")
-        await api.resources.create(spaces, {"metadata": {"name": NAMESPACE}}, WriteOptions())
+        await api.resources.create(
+            spaces, {"metadata": {"name": NODE_LEASE_NAMESPACE}}, WriteOptions()
+        )
         made = Node(api)
         await made.create()
         yield made

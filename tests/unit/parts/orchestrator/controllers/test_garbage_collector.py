@@ -14,7 +14,7 @@ from decube.parts.orchestrator.controllers.garbage_collector.controller import G
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Remove
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.cache.owner_graph import Relations
+from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.store.types import Put, Revision, Txn
@@ -44,11 +44,11 @@ def item(name: str, *owners: str, **metadata: object) -> dict[str, Any]:
 
 
 @asynccontextmanager
-async def relations(*items: dict[str, Any]) -> AsyncIterator[Relations]:
+async def relations(*items: dict[str, Any]) -> AsyncIterator[OwnerGraph]:
     async with embedded() as store:
         puts = [Put(key(one["metadata"]["name"]), encode(MAPS, one)) for one in items]
         await store.txn(Txn(success=tuple(puts)))
-        found = Relations(store)
+        found = OwnerGraph(store)
         running = asyncio.create_task(found.run())
         await found.wait_until(Revision(1))
         yield found
@@ -108,7 +108,7 @@ async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> 
     async with embedded() as store:
         one, clock = item("a", "gone"), ManualClock()
         await store.txn(Txn(success=(Put(key("a"), encode(MAPS, one)),)))
-        known = Relations(store)
+        known = OwnerGraph(store)
         running = asyncio.create_task(known.run())
         await known.wait_until(Revision(1))
         running.cancel()  # it does not learn of the change

@@ -11,8 +11,8 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, kind_of
-from decube.parts.orchestrator.registry.batches import Update
-from decube.parts.orchestrator.registry.binding import bound
+from decube.parts.orchestrator.registry.batches import BatchUpdate
+from decube.parts.orchestrator.registry.binding import bound_pod
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import read_row
@@ -74,7 +74,7 @@ async def test_a_binding_is_for_the_pod_of_its_url(resources: Registry) -> None:
 
 
 def to_node(pod: Object) -> Object:
-    return bound(pod, "node-1", "2026-01-01T00:00:00Z")
+    return bound_pod(pod, "node-1", "2026-01-01T00:00:00Z")
 
 
 async def test_many_pods_change_though_others_changed_them(
@@ -88,7 +88,7 @@ async def test_many_pods_change_though_others_changed_them(
         lambda pod: {**pod, "metadata": {**pod["metadata"], "labels": label}},
         WriteOptions(),
     )
-    revisions = await resources.change_many(PODS, [Update(row, to_node) for row in rows])
+    revisions = await resources.update_many(PODS, [BatchUpdate(row, to_node) for row in rows])
     assert revisions[0] == revisions[1] > 0
     pod = await resources.get(PODS, "default", "a")
     assert (pod["metadata"]["labels"], pod["spec"]["nodeName"]) == (label, "node-1")
@@ -100,6 +100,6 @@ async def test_a_deleted_pod_stops_only_its_group(
 ) -> None:
     rows = [await read_row(store, PODS, "default", name) for name in ("a", "b")]
     await resources.delete(PODS, "default", "a", DeleteOptions(grace_period_seconds=0))
-    updates = [Update(row, to_node) for row in rows]
-    revisions = await resources.change_many(PODS, updates, together=together)
+    updates = [BatchUpdate(row, to_node) for row in rows]
+    revisions = await resources.update_many(PODS, updates, together=together)
     assert [bool(revision) for revision in revisions] == [False, not together]

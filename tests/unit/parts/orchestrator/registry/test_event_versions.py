@@ -14,8 +14,8 @@ from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
-from decube.parts.orchestrator.registry.storage.rows import answered, read_row
-from decube.parts.orchestrator.registry.storage.selection import read_selection
+from decube.parts.orchestrator.registry.storage.rows import read_row, response_json
+from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import NO_LEASE
 
 if TYPE_CHECKING:
@@ -60,13 +60,13 @@ async def test_an_event_has_both_forms(store: Store, resources: Registry) -> Non
     assert (old["involvedObject"]["name"], old["message"]) == ("a", "it runs")
     assert old["reportingComponent"] == "example.com/agent"
     row = await read_row(store, NEWER, *PLACE)
-    assert b'"note":"it runs"' in answered(NEWER, row.value, 1)
+    assert b'"note":"it runs"' in response_json(NEWER, row.value, 1)
     for kind, fields in (
         (NEWER, "regarding.name=a"),
         (NEWER, "reportingController=example.com/agent"),
         (EVENTS, "source=example.com/agent"),
     ):
-        query = ListQuery(selection=read_selection(kind, "", fields))
+        query = ListQuery(selection=parse_predicate(kind, "", fields))
         assert len((await read_page(store, kind, query)).rows) == 1
 
 

@@ -11,7 +11,7 @@ from tests.support.stores import embedded
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.storage.rows import encode
-from decube.parts.orchestrator.registry.storage.selection import read_selection
+from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 MAP = kind_of("v1", "ConfigMap")
-EVERYTHING = read_selection(MAP, "", "")
+EVERYTHING = parse_predicate(MAP, "", "")
 COUNT, TOGETHER, TEXT = 60, 10, "x" * 100_000
 
 
@@ -36,7 +36,7 @@ async def feed(store: Store) -> AsyncIterator[WatchCache]:
     feed = WatchCache(store, MAP)
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(feed.run())
-        await feed.wait_until_begun()
+        await feed.wait_until_synced()
         yield feed
         running.cancel()
 

@@ -13,15 +13,18 @@ from decube.parts.orchestrator.model.kinds import LEASES, kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
-from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE, NodeLeases
-from decube.parts.orchestrator.registry.storage.selection import Selection
+from decube.parts.orchestrator.registry.storage.node_leases import (
+    NODE_LEASE_NAMESPACE,
+    NodeLeaseStore,
+)
+from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.parts.orchestrator.model.metadata import Object
 
-PLACE = (NAMESPACE, "n1")
+PLACE = (NODE_LEASE_NAMESPACE, "n1")
 
 
 class Server:
@@ -30,7 +33,7 @@ class Server:
     def __init__(self, store: Any, clock: ManualClock) -> None:  # noqa: ANN401
         self.is_leader = True
         self.clock = clock
-        self.store = NodeLeases(store, clock, lambda: self.is_leader)
+        self.store = NodeLeaseStore(store, clock, lambda: self.is_leader)
         self.resources = Registry(self.store, clock, SequentialIds(), self.store)
 
     async def renew(self, time: str, manager: str = "kubelet", **spec: object) -> Object:
@@ -47,9 +50,11 @@ async def server() -> AsyncIterator[Server]:
     async with embedded() as store:
         made = Server(store, ManualClock())
         spaces = kind_of("v1", "Namespace")
-        await made.resources.create(spaces, {"metadata": {"name": NAMESPACE}}, WriteOptions())
+        await made.resources.create(
+            spaces, {"metadata": {"name": NODE_LEASE_NAMESPACE}}, WriteOptions()
+        )
         lease = {
-            "metadata": {"name": "n1", "namespace": NAMESPACE},
+            "metadata": {"name": "n1", "namespace": NODE_LEASE_NAMESPACE},
             "spec": {"holderIdentity": "n1", "renewTime": "2026-01-01T00:00:00.000000Z"},
         }
         await made.resources.create(LEASES, lease, WriteOptions(manager="kubelet"))
@@ -62,7 +67,7 @@ async def test_a_renewal_is_read_but_not_written(server: Server) -> None:
     found = await server.resources.get(LEASES, *PLACE)
     assert found == made
     assert found["spec"]["renewTime"] == "2026-01-01T00:00:10.000000Z"
-    page = await read_page(server.store, LEASES, ListQuery(selection=Selection(LEASES)))
+    page = await read_page(server.store, LEASES, ListQuery(selection=SelectionPredicate(LEASES)))
     assert b"00:00:10.0" in page.rows[0].value
     assert await server.resources.revision() == before
     assert server.store.renewed_s("n1") == server.clock.monotonic_s()

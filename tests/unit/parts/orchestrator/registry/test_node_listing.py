@@ -9,11 +9,11 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.cache.node_listing import listing_of
+from decube.parts.orchestrator.registry.cache.node_listing import open_listing
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.storage.listing import PIECE_BYTES, ListQuery
 from decube.parts.orchestrator.registry.storage.rows import encode
-from decube.parts.orchestrator.registry.storage.selection import read_selection
+from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ async def write(store: Store, namespace: str, name: str, node: str, text: str = 
 
 
 async def names(store: Store, feed: WatchCache, query: ListQuery) -> tuple[list[str], str]:
-    listing = listing_of(store, feed, query)
+    listing = open_listing(store, feed, query)
     rows = await listing.next()
     assert listing.is_complete
     return [POD.identity(row.key)[1] for row in rows], listing.token
@@ -47,7 +47,7 @@ async def names(store: Store, feed: WatchCache, query: ListQuery) -> tuple[list[
 
 async def test_a_list_has_all_earlier_writes(store: Store) -> None:
     """Each agent that started had the server read and decode the pods of all nodes."""
-    of_node = read_selection(POD, "", "spec.nodeName=one")
+    of_node = parse_predicate(POD, "", "spec.nodeName=one")
     feed = WatchCache(store, POD)
     running = asyncio.create_task(feed.run())
     expected = []
@@ -62,7 +62,7 @@ async def test_a_list_has_all_earlier_writes(store: Store) -> None:
 
 
 async def test_a_limited_list_continues(store: Store) -> None:
-    of_node = read_selection(POD, "", "spec.nodeName=one")
+    of_node = parse_predicate(POD, "", "spec.nodeName=one")
     feed = WatchCache(store, POD)
     running = asyncio.create_task(feed.run())
     for number in range(5):
@@ -80,8 +80,8 @@ async def test_large_pods_of_a_node_are_listed_in_pieces(store: Store) -> None:
     running = asyncio.create_task(feed.run())
     for number in range(5):
         await write(store, "a", f"pod-{number}", "one", text="x" * PIECE_BYTES)
-    of_node = read_selection(POD, "", "spec.nodeName=one")
-    listing = listing_of(store, feed, ListQuery(selection=of_node))
+    of_node = parse_predicate(POD, "", "spec.nodeName=one")
+    listing = open_listing(store, feed, ListQuery(selection=of_node))
     found = []
     while not listing.is_complete:
         (row,) = await listing.next()

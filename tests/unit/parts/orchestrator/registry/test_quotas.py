@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.kinds import PODS, RESOURCE_QUOTAS, SERVICE
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.quotas.evaluator import is_in_scope, usage_of
+from decube.parts.orchestrator.registry.quotas.evaluator import matches_scopes, usage_of
 from decube.parts.orchestrator.registry.service import Registry
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ def test_node_ports_are_counted() -> None:
 def test_a_quota_counts_pods_in_its_scope(spec: dict[str, Any], scopes: set[str]) -> None:
     known = ("Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "PriorityClass")
     matching = {
-        scope for scope in known if is_in_scope({"spec": {"scopes": [scope]}}, PODS, pod(**spec))
+        scope for scope in known if matches_scopes({"spec": {"scopes": [scope]}}, PODS, pod(**spec))
     }
     assert matching == scopes
 

@@ -15,15 +15,15 @@ from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.encryption import SealedStore
+from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 SECRETS = kind_of("v1", "Secret")
 ITEM = {"metadata": {"name": "a", "namespace": "default"}, "data": {"password": "aHVudGVyMg=="}}
 
 
-def sealed(store: object, secret: str = "x" * 32) -> SealedStore:
-    return SealedStore(store, Encryption([secret], "test"))  # type: ignore[arg-type]
+def sealed(store: object, secret: str = "x" * 32) -> EncryptingStore:
+    return EncryptingStore(store, Encryption([secret], "test"))  # type: ignore[arg-type]
 
 
 async def test_only_the_orchestrator_can_read_a_secret() -> None:

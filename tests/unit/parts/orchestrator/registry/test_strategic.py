@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.patches.strategic_merge import patch_object
+from decube.parts.orchestrator.registry.patches.strategic_merge import apply_strategic_merge_patch
 
 SPEC = "core/v1.PodSpec"
 
@@ -18,7 +18,9 @@ def containers(*names: str) -> list[dict[str, Any]]:
 
 def patched(patch: dict[str, Any]) -> list[str]:
     """Return the names and images of `a`, `b` and `c` after a patch."""
-    found = patch_object({"containers": containers("a", "b", "c")}, patch, SPEC)["containers"]
+    found = apply_strategic_merge_patch({"containers": containers("a", "b", "c")}, patch, SPEC)[
+        "containers"
+    ]
     return [f"{one['name']}{one.get('image', '')}" for one in found]
 
 
@@ -51,14 +53,16 @@ def test_lists_are_merged_by_their_key(patch: dict[str, Any], wanted: list[str])
 def test_texts_are_added_and_removed() -> None:
     metadata = {"finalizers": ["a", "b"]}
     patch = {"finalizers": ["c", "a"], "$deleteFromPrimitiveList/finalizers": ["b"]}
-    found = patch_object(metadata, patch, "meta/v1.ObjectMeta")
+    found = apply_strategic_merge_patch(metadata, patch, "meta/v1.ObjectMeta")
     assert found == {"finalizers": ["c", "a"]}
 
 
 def test_other_fields_of_a_union_are_removed() -> None:
     patch = {"$retainKeys": ["type"], "type": "Recreate"}
     strategy = {"type": "RollingUpdate", "rollingUpdate": {}}
-    assert patch_object(strategy, patch, "apps/v1.DeploymentStrategy") == {"type": "Recreate"}
+    assert apply_strategic_merge_patch(strategy, patch, "apps/v1.DeploymentStrategy") == {
+        "type": "Recreate"
+    }
 
 
 def test_an_item_without_its_key_is_refused() -> None:

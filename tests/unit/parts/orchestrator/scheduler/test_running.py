@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.kinds import (
     STORAGE_CLASSES,
     kind_of,
 )
-from decube.parts.orchestrator.registry.batches import Update
+from decube.parts.orchestrator.registry.batches import BatchUpdate
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -223,6 +223,6 @@ async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> No
         return {**pod, "spec": spec}
 
     row = await read_row(cluster.store, PODS, "default", "wrong")
-    assert await cluster.resources.change_many(PODS, [Update(row, spoil)])
+    assert await cluster.resources.update_many(PODS, [BatchUpdate(row, spoil)])
     await cluster.pod("right")
     assert await cluster.node_of("right") == "node-1"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, since
 from decube.parts.orchestrator.model.field_errors import shown
-from decube.parts.orchestrator.registry.custom.json_path import find
+from decube.parts.orchestrator.registry.custom.json_path import find_values
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -40,7 +40,7 @@ def _column(column: compiled_schema.Column) -> Column:
 
 def _cell(column: compiled_schema.Column) -> Cell:
     def cell(item: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
-        found = find(item, column.json_path)
+        found = find_values(item, column.json_path)
         return _shown(found[0], column.type, now) if found else None
 
     return cell

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.scale import scale_of, scaled
+from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.reconcile.loop import ReconcileLoop
 
@@ -195,7 +195,7 @@ class Autoscaling:
 
         def change(target: Object) -> Object:
             now = scale_of(target, kind.custom)["spec"]["replicas"]
-            return scaled(target, size, kind.custom) if now == replicas else target
+            return with_replicas(target, size, kind.custom) if now == replicas else target
 
         where = (place[0], item["spec"]["scaleTargetRef"]["name"])
         try:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _GENERATION_LABEL: Final = "pod-template-generation"
 _BURST: Final = 250
@@ -51,7 +51,7 @@ class DaemonSets(OwnerPlanner):
     specs_only = (NODES,)
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the owner of an object, and all DaemonSets for a node."""
         if kind is not NODES:

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 MANAGED: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 """The label of Endpoints that this controller made."""
@@ -68,7 +68,7 @@ class ServiceEndpoints:
     specs_only = (NODES,)
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the Services of a pod, or the one that endpoints belong to."""
         namespace, name = kind.identity(entry.row.key)

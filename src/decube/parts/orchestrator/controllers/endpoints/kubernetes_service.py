@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _PLACE: Final = ("default", "kubernetes")
 _LABELS: Final = {"component": "apiserver", "provider": "kubernetes"}
@@ -40,7 +40,7 @@ class ApiService:
         self._servers = servers
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the namespace `default`."""
         place = kind.identity(entry.row.key)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
 _LEADER: Final = "control-plane.alpha.kubernetes.io/leader"
@@ -45,7 +45,7 @@ class EndpointMirrors:
     specs_only = (SERVICES,)
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the Endpoints of a Service or slice."""
         namespace, name = kind.identity(entry.row.key)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
+    from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.supervisor import ControllerStatus
 
@@ -32,7 +32,7 @@ class GarbageCollection:
     def __init__(
         self,
         resources: Registry,
-        relations: Relations,
+        relations: OwnerGraph,
         clock: Clock,
         status: ControllerStatus | None = None,
     ) -> None:
@@ -51,7 +51,7 @@ class GarbageCollection:
                 tasks.create_task(self._follow(cache), name=f"{_NAME}-changes")
             tasks.create_task(self._controller.run(), name=_NAME)
 
-    async def _follow(self, cache: Cache[Relative]) -> None:
+    async def _follow(self, cache: Cache[GraphNode]) -> None:
         while True:
             await cache.wait_until_loaded()
             seen = cache.revision
@@ -91,7 +91,7 @@ class GarbageCollection:
 
 
 def concerned(
-    before: Entry[Relative] | None, after: Entry[Relative] | None, relations: Relations
+    before: Entry[GraphNode] | None, after: Entry[GraphNode] | None, relations: OwnerGraph
 ) -> Iterator[bytes]:
     """Return the keys of the objects to plan for after a change."""
     if before is not None and after is not None and before.view == after.view:
@@ -111,7 +111,7 @@ def concerned(
             yield dependent.row.key
 
 
-def _deleted_owners(dependent: Relative, relations: Relations) -> Iterator[bytes]:
+def _deleted_owners(dependent: GraphNode, relations: OwnerGraph) -> Iterator[bytes]:
     """Return the keys of the owners that can be waiting for a change of their dependent."""
     for owner in dependent.owners:
         key = relations.owner_key(owner, dependent.namespace)

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cache.owner_graph import Relations, Relative
+    from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
 
 
-def plan(entry: Entry[Relative], relations: Relations) -> list[Step]:
+def plan(entry: Entry[GraphNode], relations: OwnerGraph) -> list[Step]:
     """Return what to do with an object. `relations` has everything up to its last change."""
     one = entry.view
     if one.is_deleted:
@@ -46,7 +46,7 @@ def plan(entry: Entry[Relative], relations: Relations) -> list[Step]:
     return [_deletion(entry, relations, is_awaited=bool(waiting))]
 
 
-def owners_by_state(one: Relative, relations: Relations) -> tuple[set[str], set[str], set[str]]:
+def owners_by_state(one: GraphNode, relations: OwnerGraph) -> tuple[set[str], set[str], set[str]]:
     """Return the ids of the owners that exist, that wait for the object's end, and that are gone.
 
     An owner that is unreadable or of an unknown kind counts as one that exists.
@@ -66,7 +66,7 @@ def owners_by_state(one: Relative, relations: Relations) -> tuple[set[str], set[
     return present, waiting, gone
 
 
-def _is_blocked(one: Relative, relations: Relations) -> bool:
+def _is_blocked(one: GraphNode, relations: OwnerGraph) -> bool:
     return any(
         owner.uid == one.uid and owner.block_owner_deletion
         for dependent in relations.dependents(one.uid)
@@ -75,7 +75,7 @@ def _is_blocked(one: Relative, relations: Relations) -> bool:
     )
 
 
-def _deletion(entry: Entry[Relative], relations: Relations, *, is_awaited: bool) -> Step:
+def _deletion(entry: Entry[GraphNode], relations: OwnerGraph, *, is_awaited: bool) -> Step:
     """Return the step that deletes an object, after its own dependents if its owner waits.
 
     Objects that own each other would wait forever: such a reference blocks no more.
@@ -98,7 +98,7 @@ def _deletion(entry: Entry[Relative], relations: Relations, *, is_awaited: bool)
 
 
 def _changed(
-    entry: Entry[Relative], relations: Relations, change: Callable[[Object], Object]
+    entry: Entry[GraphNode], relations: OwnerGraph, change: Callable[[Object], Object]
 ) -> Change:
     """Return the step that changes the metadata of an object, unless it was replaced."""
     kind, uid = relations.kind_at(entry.row.key), entry.view.uid

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.kinds import LEASES, NODES
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.nodes import ready_status
-from decube.parts.orchestrator.registry.storage.node_leases import NAMESPACE
+from decube.parts.orchestrator.registry.storage.node_leases import NODE_LEASE_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, KeysView
@@ -83,9 +83,11 @@ class NodeHealth:
                 yield steps
                 steps = []
             _, name = NODES.identity(entry.row.key)
-            if world.is_unreadable(NODES, "", name) or world.is_unreadable(LEASES, NAMESPACE, name):
+            if world.is_unreadable(NODES, "", name) or world.is_unreadable(
+                LEASES, NODE_LEASE_NAMESPACE, name
+            ):
                 continue  # its agent cannot report, which is not a reason to evict pods
-            lease = world.revision_of(LEASES, NAMESPACE, name)
+            lease = world.revision_of(LEASES, NODE_LEASE_NAMESPACE, name)
             known = self._seen.get(name)
             if known is None or (known.revision, known.lease) != (entry.row.mod_revision, lease):
                 node = world.read(NODES, entry)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 
 class OwnChanges:
@@ -22,7 +22,7 @@ class OwnChanges:
     specs_only: tuple[ResourceKind, ...] = ()
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the object itself."""
         if kind is self.kind:

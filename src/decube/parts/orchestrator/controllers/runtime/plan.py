@@ -16,7 +16,7 @@ import msgspec
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ResourceKind, kind_of
 from decube.parts.orchestrator.model.metadata import Object, key_of, uid_of
-from decube.parts.orchestrator.registry.admission.webhooks.admission_review import Denial
+from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
@@ -172,7 +172,7 @@ def _stops_creations(outcome: Outcome, kind: ResourceKind) -> bool:
 
 def _note(outcome: Outcome, step: Step, error: StatusError) -> None:
     """Note a rejection, unless it only means that the cache was older than the store."""
-    if isinstance(error, Denial):  # a webhook can give any reason
+    if isinstance(error, WebhookDenial):  # a webhook can give any reason
         outcome.rejected.append((step, error))
     elif error.reason == "AlreadyExists":
         outcome.exists = True

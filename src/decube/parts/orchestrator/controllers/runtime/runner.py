@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.reconcile.supervisor import ControllerStatus
 
 _WORKERS: Final = 16
@@ -82,7 +82,7 @@ class Planner(Protocol):
         ...
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the places of objects to plan for."""
         ...
@@ -148,8 +148,8 @@ class Running:
                 continue
 
     def _changed(
-        self, kind: ResourceKind, events: Iterable[CacheEvent[View]]
-    ) -> Iterator[Entry[View]]:
+        self, kind: ResourceKind, events: Iterable[CacheEvent[ObjectView]]
+    ) -> Iterator[Entry[ObjectView]]:
         """Return the entries of changes, without those that concern the same objects as others."""
         is_spec_enough = kind in self._planner.specs_only
         for event in events:
@@ -162,7 +162,7 @@ class Running:
             if before is not None and (after is None or before.view is not after.view):
                 yield before
 
-    def _add(self, kind: ResourceKind, entries: Iterable[Entry[View]]) -> None:
+    def _add(self, kind: ResourceKind, entries: Iterable[Entry[ObjectView]]) -> None:
         """Plan soon for all objects for which some entries matter."""
         if (
             kind is not self._planner.kind
@@ -273,7 +273,7 @@ class _Stored(msgspec.Struct):
 _DECODER: Final = msgspec.json.Decoder(_Stored)
 
 
-def _is_report(event: CacheEvent[View]) -> bool:
+def _is_report(event: CacheEvent[ObjectView]) -> bool:
     """Return whether a change left the labels and the spec of an object as they were."""
     before, after = event.before, event.after
     if before is None or after is None or before.view != after.view:

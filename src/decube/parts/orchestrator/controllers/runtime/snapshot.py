@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.metadata import (
     name_of,
 )
 from decube.parts.orchestrator.registry.storage.rows import decode
-from decube.parts.orchestrator.registry.storage.unreadable import describe
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.model.selector import Selector
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 Outlines: TypeAlias = dict[bytes, tuple[int, Object]]
 """The outlines of pods, with their revisions, by the keys of the pods."""
@@ -41,15 +41,15 @@ class Objects(Protocol):
         """The keys of unreadable rows, each with the reason."""
         ...
 
-    def get(self, key: bytes) -> Entry[View] | None:
+    def get(self, key: bytes) -> Entry[ObjectView] | None:
         """Return one entry."""
         ...
 
-    def entries(self) -> Iterator[Entry[View]]:
+    def entries(self) -> Iterator[Entry[ObjectView]]:
         """Return all entries."""
         ...
 
-    def select(self, index: str, value: str) -> Iterator[Entry[View]]:
+    def select(self, index: str, value: str) -> Iterator[Entry[ObjectView]]:
         """Return the entries that an index has under a value."""
         ...
 
@@ -81,7 +81,7 @@ class Snapshot:
         """
         objects, key = self._objects(kind), kind.key(namespace, name)
         if reason := objects.unreadable.get(key):
-            raise Corrupt(describe(kind, key, reason))
+            raise Corrupt(unreadable_message(kind, key, reason))
         entry = objects.get(key)
         return None if entry is None else self.read(kind, entry)
 
@@ -122,7 +122,7 @@ class Snapshot:
         self.decoded += len(found)
         return found
 
-    def _owned(self, kind: ResourceKind, owner: Object) -> Iterator[Entry[View]]:
+    def _owned(self, kind: ResourceKind, owner: Object) -> Iterator[Entry[ObjectView]]:
         uid = owner["metadata"]["uid"]
         for entry in self._objects(kind).select("owner", uid):
             if entry.view.is_controlled_by(uid):
@@ -151,15 +151,15 @@ class Snapshot:
         found = [self.read(PODS, entry) for entry in self._objects(PODS).select("node", node)]
         return sorted(found, key=key_of)
 
-    def entries(self, kind: ResourceKind) -> Iterator[Entry[View]]:
+    def entries(self, kind: ResourceKind) -> Iterator[Entry[ObjectView]]:
         """Return all objects of a kind without reading them."""
         return self._objects(kind).entries()
 
-    def entries_in(self, kind: ResourceKind, namespace: str) -> Iterator[Entry[View]]:
+    def entries_in(self, kind: ResourceKind, namespace: str) -> Iterator[Entry[ObjectView]]:
         """Return the objects of a namespace without reading them."""
         return self._objects(kind).select("namespace", namespace)
 
-    def read(self, kind: ResourceKind, entry: Entry[View]) -> Object:
+    def read(self, kind: ResourceKind, entry: Entry[ObjectView]) -> Object:
         """Return the object of an entry."""
         self.decoded += 1
         return decode(kind, entry.row.value, entry.row.mod_revision)

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _SILENCE_S_MAX: Final = 360.0
 _SHARED: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
@@ -50,7 +50,7 @@ class VolumeAttachments:
     specs_only: tuple[ResourceKind, ...] = ()
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the volumes of CSI drivers for which a change can matter."""
         namespace, name = kind.identity(entry.row.key)

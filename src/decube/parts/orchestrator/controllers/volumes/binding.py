@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _COMPLETED: Final = "pv.kubernetes.io/bind-completed"
 _BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
@@ -66,7 +66,7 @@ class ClaimBinding:
     specs_only: tuple[ResourceKind, ...] = ()
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a claim, or those that a changed volume or class may concern."""
         if kind is PERSISTENT_VOLUME_CLAIMS:
@@ -209,7 +209,7 @@ class VolumePhases:
     specs_only: tuple[ResourceKind, ...] = ()
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a volume, or those that refer to a claim."""
         place = kind.identity(entry.row.key)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _FIELD: Final = b'"volumeClaimTemplate"'
 _NAME_TAKEN_S: Final = 5.0
@@ -30,7 +30,7 @@ class EphemeralVolumes:
     specs_only: tuple[ResourceKind, ...] = ()
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a pod with such a volume, or the pod that owns a claim."""
         if kind is PODS:

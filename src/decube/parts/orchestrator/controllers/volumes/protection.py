@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _BOUND: Final = "Bound"
 _UNREADABLE_S: Final = 2.0
@@ -81,7 +81,7 @@ class ClaimProtection:
         self._feeds = feeds
 
     def concerns(
-        self, kind: ResourceKind, entry: Entry[View], world: Snapshot
+        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a claim, or those of a pod."""
         namespace, name = kind.identity(entry.row.key)
@@ -152,7 +152,7 @@ def _is_used(claim: Object, world: Snapshot) -> bool:
     )
 
 
-def claims_of(entry: Entry[View], pod: str) -> list[str]:
+def claims_of(entry: Entry[ObjectView], pod: str) -> list[str]:
     """Return the names of a pod's claims."""
     value = entry.row.value
     if b'"persistentVolumeClaim"' not in value and b'"ephemeral"' not in value:

@@ -21,7 +21,7 @@ SERVER: Final = User(
 """The user of what the controllers write."""
 
 
-class AdmissionRequest(msgspec.Struct, kw_only=True):
+class AdmissionAttributes(msgspec.Struct, kw_only=True):
     """A change that is not stored yet.
 
     `item` is the new state, None for a deletion; `old` is the stored one, None for a new object.
@@ -118,8 +118,8 @@ def in_version(item: Object | None, kind: ResourceKind) -> Object | None:
 
 
 async def request_in(
-    request: AdmissionRequest, kind: ResourceKind, converter: Converter
-) -> AdmissionRequest:
+    request: AdmissionAttributes, kind: ResourceKind, converter: Converter
+) -> AdmissionAttributes:
     """Return a request whose objects are converted, if their kind has a webhook for that.
 
     Raises `Refused`.

@@ -50,15 +50,15 @@ from decube.parts.orchestrator.registry.admission.reinvocation import Again
 from decube.parts.orchestrator.registry.admission.webhooks.dispatcher import Webhooks
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.scale import scale_of, scaled
+from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
 _CONFIGURATIONS: Final = "admissionregistration.k8s.io"
 _CONFIGURING: Final = tuple(
@@ -98,21 +98,21 @@ _KEPT: Final = (
 class Changes(Protocol):
     """What can change the object of a request, and want to see it again."""
 
-    async def change(self, request: AdmissionRequest, again: Again, *, is_first: bool) -> bool:
+    async def change(self, request: AdmissionAttributes, again: Again, *, is_first: bool) -> bool:
         """Change the object. Return whether that was necessary. Raises `Refused`."""
         ...
 
 
-class Reviews:
+class Admission:
     """Reviews requests with what the caches of this server have."""
 
-    def __init__(self, known: Listers | None, process: RuleProcess) -> None:
+    def __init__(self, known: Listers | None, process: CelEvaluator) -> None:
         self._known = known
         self._webhooks = None if known is None else Webhooks(known, process, _completed)
         self._changes = None if known is None else MutatingPolicies(known, process, _completed)
         self._policies = None if known is None else ValidatingPolicies(known, process)
 
-    async def change(self, request: AdmissionRequest) -> Object:
+    async def change(self, request: AdmissionAttributes) -> Object:
         """Return the object as it is to be stored, before its checks. Raises `Refused`."""
         item = request.item or {}
         if request.operation == "CREATE":
@@ -138,7 +138,7 @@ class Reviews:
             return False
         return await self._known.has_any(_CONFIGURING)
 
-    async def check(self, request: AdmissionRequest) -> None:
+    async def check(self, request: AdmissionAttributes) -> None:
         """Check a request that is valid otherwise. Raises `Refused`."""
         check_node(request)
         if request.client.check_grant is not None and request.item is not None:
@@ -152,7 +152,7 @@ class Reviews:
         await self._policies.check(part)
         await self._webhooks.check(part)
 
-    async def _is_seen(self, request: AdmissionRequest) -> bool:
+    async def _is_seen(self, request: AdmissionAttributes) -> bool:
         """Return whether a webhook or a policy may look at a request."""
         if self._known is None or request.kind.group == _CONFIGURATIONS:
             return False
@@ -161,7 +161,7 @@ class Reviews:
         return await self._known.has_any(_CONFIGURING)
 
 
-def _completed(request: AdmissionRequest, patched: Object) -> Object:
+def _completed(request: AdmissionAttributes, patched: Object) -> Object:
     """Return an object that a webhook changed, with its defaults. Raises `Refused`."""
     if patched.get("kind", request.kind.kind) != request.kind.kind:
         return complete_part(patched)
@@ -211,7 +211,7 @@ async def admit(kind: ResourceKind, item: Object, known: Listers | None) -> None
 _SCALE: Final = "scale"
 
 
-def request_about_part(request: AdmissionRequest) -> AdmissionRequest:
+def request_about_part(request: AdmissionAttributes) -> AdmissionAttributes:
     """Return a request with the objects that its URL has."""
     if request.client.subresource != _SCALE or request.item is None or request.old is None:
         return request
@@ -220,13 +220,13 @@ def request_about_part(request: AdmissionRequest) -> AdmissionRequest:
     return msgspec.structs.replace(request, item=item, old=old)
 
 
-def use_part(request: AdmissionRequest, part: AdmissionRequest) -> None:
+def use_part(request: AdmissionAttributes, part: AdmissionAttributes) -> None:
     """Change the object of a request as the review changed its part."""
     if part is request or request.item is None or part.item is None:
         return
     custom, number = request.kind.custom, part.item["spec"].get("replicas", 0)
     if number != scale_of(request.item, custom)["spec"]["replicas"]:
-        request.item = scaled(request.item, number, custom)
+        request.item = with_replicas(request.item, number, custom)
 
 
 def complete_part(patched: Object) -> Object:

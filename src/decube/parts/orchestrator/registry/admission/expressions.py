@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
 _FIELDS: Final = (
     ("matchConditions", "expression"),
@@ -30,7 +30,7 @@ _MUTATIONS: Final[Mapping[str, Wanted]] = {
 _SHOWN: Final = ("object", "oldObject", "options")
 
 
-def data_of(request: AdmissionRequest, kind: ResourceKind) -> dict[str, Any]:
+def data_of(request: AdmissionAttributes, kind: ResourceKind) -> dict[str, Any]:
     """Return the variables that expressions about a request have."""
     content = request.content("", kind)
     return {
@@ -44,7 +44,7 @@ def data_of(request: AdmissionRequest, kind: ResourceKind) -> dict[str, Any]:
 
 
 async def excluded_by(
-    process: RuleProcess, conditions: Sequence[Object], data: dict[str, Any]
+    process: CelEvaluator, conditions: Sequence[Object], data: dict[str, Any]
 ) -> tuple[bool, str]:
     """Return whether a match condition is false, and the errors if none is."""
     if not conditions:
@@ -71,7 +71,7 @@ class Expression(NamedTuple):
 
 
 async def check_expressions(
-    process: RuleProcess, expressions: Sequence[Expression], causes: FieldErrors
+    process: CelEvaluator, expressions: Sequence[Expression], causes: FieldErrors
 ) -> None:
     """Add the causes why expressions cannot be compiled."""
     for wanted in dict.fromkeys(one.wanted for one in expressions):

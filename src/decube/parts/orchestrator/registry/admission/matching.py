@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 
@@ -30,7 +30,7 @@ class Match:
         self._namespaces = read_selector(source.get("namespaceSelector") or {})
         self._objects = read_selector(source.get("objectSelector") or {})
 
-    async def kind_for(self, request: AdmissionRequest, known: Listers) -> ResourceKind | None:
+    async def kind_for(self, request: AdmissionAttributes, known: Listers) -> ResourceKind | None:
         """Return the kind in the version that the rules have, None for other requests.
 
         Raises `Refused` if the namespace does not exist.
@@ -49,7 +49,7 @@ class Match:
             return None
         return found if await self._is_in_namespace(request, known) else None
 
-    def _has_labels(self, request: AdmissionRequest) -> bool:
+    def _has_labels(self, request: AdmissionAttributes) -> bool:
         """Return whether the new or the old object is selected."""
         return not self._objects.requirements or any(
             self._objects.matches(item["metadata"].get("labels") or {})
@@ -57,14 +57,14 @@ class Match:
             if item is not None and "metadata" in item
         )
 
-    async def _is_in_namespace(self, request: AdmissionRequest, known: Listers) -> bool:
+    async def _is_in_namespace(self, request: AdmissionAttributes, known: Listers) -> bool:
         if not self._namespaces.requirements or not request.namespace:
             return True
         namespace = await namespace_of(request, known)
         return self._namespaces.matches(namespace["metadata"].get("labels") or {})
 
 
-async def namespace_of(request: AdmissionRequest, known: Listers) -> Object:
+async def namespace_of(request: AdmissionAttributes, known: Listers) -> Object:
     """Return the namespace of a request, with what the request changes. Raises `Refused`."""
     is_whole = request.kind.title == "namespaces" and not request.client.subresource
     found = request.item if is_whole else None
@@ -74,7 +74,7 @@ async def namespace_of(request: AdmissionRequest, known: Listers) -> Object:
     return found
 
 
-def _chooses(rule: Object, request: AdmissionRequest, kind: ResourceKind) -> bool:
+def _chooses(rule: Object, request: AdmissionAttributes, kind: ResourceKind) -> bool:
     """Return whether a rule is for a request, if it came in this version of its kind."""
     names = rule.get("resourceNames")
     return (
@@ -91,7 +91,7 @@ def _has(values: Sequence[str], wanted: str) -> bool:
     return "*" in values or wanted in values
 
 
-def _names(text: str, request: AdmissionRequest) -> bool:
+def _names(text: str, request: AdmissionAttributes) -> bool:
     """Return whether `RESOURCE` or `RESOURCE/SUBRESOURCE` is that of a request."""
     resource, _, part = text.partition("/")
     return resource in ("*", request.kind.resource) and part in ("*", request.client.subresource)

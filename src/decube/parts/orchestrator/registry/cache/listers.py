@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.parts.orchestrator.registry.webhooks.client import PodTunnels
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
@@ -44,7 +44,7 @@ class Listers:
         self._clock = clock
         self._written: dict[str, int] = {}
         self.converter = Converter(self)
-        self._caches: dict[tuple[ResourceKind, ...], list[tuple[Cache[View], str]]] = {}
+        self._caches: dict[tuple[ResourceKind, ...], list[tuple[Cache[ObjectView], str]]] = {}
         self._lists: dict[tuple[str, str, str], tuple[int, list[Object]]] = {}
 
     def note(self, kind: ResourceKind, revision: int) -> None:
@@ -134,11 +134,11 @@ class Listers:
                 return False
         return True
 
-    def _is_current(self, kind: ResourceKind, cache: Cache[View]) -> bool:
+    def _is_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> bool:
         """Return whether a cache has what this server wrote before, as it nearly always does."""
         return cache.has(Revision(self._written.get(kind.title, 0)))
 
-    async def _wait_until_current(self, kind: ResourceKind, cache: Cache[View]) -> None:
+    async def _wait_until_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> None:
         await cache.wait_until_loaded()
         await cache.wait_until(Revision(self._written.get(kind.title, 0)))
 

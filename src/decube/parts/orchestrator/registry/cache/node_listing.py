@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _BEHIND_S_MAX: Final = 1.0
 
 
-def listing_of(store: Store, feed: WatchCache, query: ListQuery) -> Listing:
+def open_listing(store: Store, feed: WatchCache, query: ListQuery) -> Listing:
     """Return the list of a query. Raises `Refused` for a wrong token."""
     is_new = query.revision == LATEST and not query.token
     if is_new and feed.kind.root == ROOT and query.selection.value_of("spec.nodeName"):

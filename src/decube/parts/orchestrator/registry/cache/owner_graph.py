@@ -39,7 +39,7 @@ class OwnerReference(msgspec.Struct, frozen=True, rename="camel"):
     block_owner_deletion: bool = False
 
 
-class Relative(msgspec.Struct, frozen=True):
+class GraphNode(msgspec.Struct, frozen=True):
     """What is known about an object. Of an unreadable row, that is only its namespace."""
 
     uid: str = ""
@@ -82,7 +82,7 @@ _OTHER_ROWS: Final = (_ROOT + b"reserved/", _ROOT + b"servers/")
 _UNREADABLE: Final = "unreadable"
 
 
-def relative_of(row: KeyValue) -> Relative:
+def relative_of(row: KeyValue) -> GraphNode:
     """Read a row."""
     if unreadable_reason(row):
         return _unreadable(row.key)
@@ -95,7 +95,7 @@ def relative_of(row: KeyValue) -> Relative:
             found = _DECODER.decode(row.value).metadata
     except (msgspec.DecodeError, UnicodeDecodeError):
         return _unreadable(row.key)
-    return Relative(
+    return GraphNode(
         found.uid,
         sys.intern(found.namespace),
         found.owner_references,
@@ -105,14 +105,14 @@ def relative_of(row: KeyValue) -> Relative:
     )
 
 
-def _unreadable(key: bytes) -> Relative:
+def _unreadable(key: bytes) -> GraphNode:
     if key.startswith(_OTHER_ROWS):
-        return Relative()
+        return GraphNode()
     namespace, slash, _ = key.decode(errors="replace").removeprefix(_root_of(key)).partition("/")
-    return Relative(namespace=sys.intern(namespace) if slash else "", is_unreadable=True)
+    return GraphNode(namespace=sys.intern(namespace) if slash else "", is_unreadable=True)
 
 
-class _Relatives(Cache[Relative]):
+class _Relatives(Cache[GraphNode]):
     """Keeps no objects, which would take most of the memory."""
 
     def kept(self, row: KeyValue) -> KeyValue:
@@ -120,11 +120,11 @@ class _Relatives(Cache[Relative]):
         return msgspec.structs.replace(row, value=b"")
 
 
-class Relations:
+class OwnerGraph:
     """All objects with their owners. `run` follows the store."""
 
     def __init__(self, store: Store, catalogue: Catalogue | None = None) -> None:
-        indexes: dict[str, Callable[[Relative], Iterable[str]]] = {
+        indexes: dict[str, Callable[[GraphNode], Iterable[str]]] = {
             "owner": lambda one: (owner.uid for owner in one.owners),
             "namespace": lambda one: (one.namespace,) if one.namespace else (),
             _UNREADABLE: lambda relative: ("",) if relative.is_unreadable else (),
@@ -163,18 +163,18 @@ class Relations:
             raise KeyError(key)
         return kind
 
-    def get(self, key: bytes) -> Entry[Relative] | None:
+    def get(self, key: bytes) -> Entry[GraphNode] | None:
         """Return an object."""
         return next((found for cache in self.caches if (found := cache.get(key))), None)
 
-    def dependents(self, uid: str) -> Iterator[Entry[Relative]]:
+    def dependents(self, uid: str) -> Iterator[Entry[GraphNode]]:
         """Return the objects that an object owns."""
         for cache in self.caches:
             for entry in cache.select("owner", uid):
                 if self.knows(entry.row.key):
                     yield entry
 
-    def dependents_by_key(self, key: bytes) -> Iterator[Entry[Relative]]:
+    def dependents_by_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
         """Return the objects that name an owner whose uid is unknown. It reads all entries."""
         name = key.rpartition(b"/")[2].decode(errors="replace")
         for cache in self.caches:
@@ -191,14 +191,14 @@ class Relations:
                 if self.knows(entry.row.key):
                     yield entry.row.key
 
-    def content(self, namespace: str) -> Iterator[Entry[Relative]]:
+    def content(self, namespace: str) -> Iterator[Entry[GraphNode]]:
         """Return the objects in a namespace."""
         for cache in self.caches:
             for entry in cache.select("namespace", namespace):
                 if self.knows(entry.row.key):
                     yield entry
 
-    def of_kind(self, group: str, resource: str) -> Iterator[Entry[Relative]]:
+    def of_kind(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:
         """Return all objects of a kind."""
         start = f"{group}/{resource}/".encode()
         for cache in self.caches:

@@ -14,10 +14,10 @@ from decube.kit.errors import Compacted
 from decube.objects.cache import Cache
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cache.notifier import Bell, Turns
-from decube.parts.orchestrator.registry.storage.rows import answered
+from decube.parts.orchestrator.registry.storage.rows import response_json
 from decube.parts.orchestrator.registry.storage.selection import (
-    Selection,
-    View,
+    ObjectView,
+    SelectionPredicate,
     namespace_of,
     node_of,
     owners_of,
@@ -49,12 +49,12 @@ Scope = tuple[str, str]
 _ALL: Final[Scope] = ("", "")
 
 
-class Change:
+class WatchEvent:
     """One change. `before` is None for a new object, `after` for a deleted one."""
 
     __slots__ = ("_kind", "_texts", "after", "before", "revision", "size_bytes")
 
-    def __init__(self, kind: ResourceKind, event: CacheEvent[View]) -> None:
+    def __init__(self, kind: ResourceKind, event: CacheEvent[ObjectView]) -> None:
         self.revision = event.revision
         self.before = event.before
         self.after = event.after
@@ -62,7 +62,7 @@ class Change:
         self._kind = kind
         self._texts: dict[str, bytes] = {}
 
-    def seen_by(self, selection: Selection) -> str:
+    def seen_by(self, selection: SelectionPredicate) -> str:
         """Return what the change is for a selection: ADDED, MODIFIED, DELETED or nothing."""
         was, is_now = (
             entry is not None and selection.matches(entry.row, entry.view)
@@ -78,7 +78,7 @@ class Change:
         if line is None:
             entry = self.before if self.after is None else self.after
             value = b"" if entry is None else entry.row.value
-            item = answered(self._kind, value, self.revision)
+            item = response_json(self._kind, value, self.revision)
             line = self._texts[what] = b'{"type":"%b","object":%b}\n' % (what.encode(), item)
         return line
 
@@ -94,13 +94,13 @@ class Subscription:
         self._feed = feed
         self._scope = scope
         self._seen = seen
-        self._waiting: list[Change] = []
+        self._waiting: list[WatchEvent] = []
         self.waiting_bytes = 0
         self._continue_after: int | None = None
         self._bell = Bell(feed.turns)
         self.is_over = False
 
-    def add(self, change: Change) -> None:
+    def add(self, change: WatchEvent) -> None:
         """Add a change."""
         if self._continue_after is not None or self.is_over or change.revision <= self._seen:
             return
@@ -122,14 +122,14 @@ class Subscription:
         self._clear()
         self._bell.ring()
 
-    async def next(self, timeout_s: float) -> list[Change]:
+    async def next(self, timeout_s: float) -> list[WatchEvent]:
         """Return the next changes; none after a time without one, or if it `is_over`."""
         while not self.is_over and await self._bell.wait(timeout_s):
             if changes := self._take():
                 return changes
         return []
 
-    def _take(self) -> list[Change]:
+    def _take(self) -> list[WatchEvent]:
         changes = self._waiting
         if self._continue_after is not None:
             try:
@@ -148,13 +148,13 @@ class Subscription:
         self.waiting_bytes = 0
 
 
-class _FeedCache(Cache[View]):
+class _FeedCache(Cache[ObjectView]):
     """Keeps the last readable version of an object: agents stop a pod that they see deleted."""
 
     keeps_last_readable = True
 
 
-def _checked_view(row: KeyValue) -> View:
+def _checked_view(row: KeyValue) -> ObjectView:
     check_row(row)
     return view_of(row)
 
@@ -165,7 +165,7 @@ class WatchCache:
     def __init__(self, store: Store, kind: ResourceKind) -> None:
         self.kind = kind
         self.name = f"{kind.resource}-feed"
-        self.cache: Cache[View] = _FeedCache(
+        self.cache: Cache[ObjectView] = _FeedCache(
             store,
             KeyRange.prefix(kind.root.encode()),
             view=_checked_view,
@@ -177,11 +177,11 @@ class WatchCache:
         self._ready = asyncio.Event()
 
     @property
-    def has_begun(self) -> bool:
+    def has_synced(self) -> bool:
         """Whether it has all changes from now on."""
         return self._ready.is_set()
 
-    async def wait_until_begun(self) -> None:
+    async def wait_until_synced(self) -> None:
         """Return when it has all changes from now on."""
         await self._ready.wait()
 
@@ -199,7 +199,7 @@ class WatchCache:
             try:
                 async for events in self.cache.watch(self.revision):
                     for event in events:
-                        self._pass_on(Change(self.kind, event))
+                        self._pass_on(WatchEvent(self.kind, event))
                     self.revision = self.cache.revision
             except Compacted:
                 self._ready.clear()
@@ -207,7 +207,7 @@ class WatchCache:
                     for subscription in group:
                         subscription.end()
 
-    def _pass_on(self, change: Change) -> None:
+    def _pass_on(self, change: WatchEvent) -> None:
         scopes = {_ALL}
         for entry in (change.before, change.after):
             if entry is not None:
@@ -216,14 +216,14 @@ class WatchCache:
             for subscription in self._groups.get(scope, ()):
                 subscription.add(change)
 
-    def _scopes(self, entry: Entry[View]) -> Iterator[Scope]:
+    def _scopes(self, entry: Entry[ObjectView]) -> Iterator[Scope]:
         namespace, name = self.kind.identity(entry.row.key)
         yield "namespace", namespace
         yield "name", f"{namespace}/{name}"
         if entry.view.spec.node_name:
             yield "node", entry.view.spec.node_name
 
-    async def open(self, namespace: str, selection: Selection, seen: int) -> Subscription:
+    async def open(self, namespace: str, selection: SelectionPredicate, seen: int) -> Subscription:
         """Begin a watch after a revision. Raises `StatusError`; `close` it."""
         await self._ready.wait()
         scope = _scope_of(namespace, selection)
@@ -237,25 +237,27 @@ class WatchCache:
         self._groups.setdefault(scope, set()).add(subscription)
         return subscription
 
-    def changes_after(self, seen: int, scope: Scope) -> tuple[list[Change], int | None]:
+    def changes_after(self, seen: int, scope: Scope) -> tuple[list[WatchEvent], int | None]:
         """Return some changes after a revision, and where to continue. Raises `Compacted`."""
-        found: list[Change] = []
+        found: list[WatchEvent] = []
         size = 0
         for event in self.cache.changes_between(Revision(seen), self.revision):
             is_full = len(found) >= _WAITING_MAX or size >= _WAITING_BYTES_MAX
             if is_full and event.revision > found[-1].revision:
                 return found, found[-1].revision
-            change = Change(self.kind, event)
+            change = WatchEvent(self.kind, event)
             if scope == _ALL or scope in self._scopes_of(change):
                 found.append(change)
                 size += change.size_bytes
         return found, None
 
-    def _scopes_of(self, change: Change) -> set[Scope]:
+    def _scopes_of(self, change: WatchEvent) -> set[Scope]:
         entries = (entry for entry in (change.before, change.after) if entry is not None)
         return {scope for entry in entries for scope in self._scopes(entry)}
 
-    def close(self, namespace: str, selection: Selection, subscription: Subscription) -> None:
+    def close(
+        self, namespace: str, selection: SelectionPredicate, subscription: Subscription
+    ) -> None:
         """End a watch."""
         scope = _scope_of(namespace, selection)
         group = self._groups.get(scope, set())
@@ -264,7 +266,7 @@ class WatchCache:
             self._groups.pop(scope, None)
 
 
-def _scope_of(namespace: str, selection: Selection) -> Scope:
+def _scope_of(namespace: str, selection: SelectionPredicate) -> Scope:
     """Return the smallest group that has all that a watch wants."""
     if name := selection.value_of("metadata.name"):
         scope = namespace or selection.value_of("metadata.namespace")

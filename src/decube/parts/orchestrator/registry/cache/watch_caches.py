@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, Catalogue
-from decube.parts.orchestrator.registry.cache.owner_graph import Relations
+from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.custom.definitions import Definitions
 from decube.parts.orchestrator.usage.kinds import USAGE_KINDS
@@ -26,7 +26,7 @@ class WatchCaches:
     def __init__(self, store: Store) -> None:
         self._store = store
         self.catalogue = Catalogue(USAGE_KINDS)
-        self.relations = Relations(store, self.catalogue)
+        self.relations = OwnerGraph(store, self.catalogue)
         """Which objects own others. The controllers run it."""
         self._feeds: dict[tuple[str, str, str, bool], WatchCache] = {}
         self._opened: asyncio.Queue[WatchCache] = asyncio.Queue()
@@ -55,10 +55,10 @@ class WatchCaches:
         Then clients can watch the kind from whatever they read or write next.
         """
         feed = self.of(kind)
-        if not feed.has_begun:
+        if not feed.has_synced:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_BEGIN_S_MAX):
-                    await feed.wait_until_begun()
+                    await feed.wait_until_synced()
 
     async def run(self) -> None:
         """Run all feeds until cancelled."""

@@ -27,7 +27,7 @@ _WAIT_S: Final = 60.0
 """The longest time for an answer. The process has a shorter limit, in processor time."""
 
 
-class RuleProcess:
+class CelEvaluator:
     """One process, from its first use. Requests wait for each other."""
 
     def __init__(self) -> None:

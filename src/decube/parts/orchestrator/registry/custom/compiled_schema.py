@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.custom.schema.string_formats import prog
 from decube.parts.orchestrator.registry.custom.schema.structural import Schema, read_object
 from decube.parts.orchestrator.registry.patches.managed.shapes import WHOLE, Shape, shape_of
 from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
-from decube.parts.orchestrator.registry.strategies.custom_resources import CustomRules
+from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -99,7 +99,7 @@ class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True):
     @cached_property
     def rules(self) -> Strategy:
         """The rules of the objects."""
-        return CustomRules(self)
+        return CustomResourceStrategy(self)
 
     @cached_property
     def managed(self) -> ObjectType:

@@ -53,7 +53,7 @@ def parse_path(text: str) -> tuple[Step, ...]:
     return tuple(steps)
 
 
-def find(item: Any, text: str) -> list[Any]:  # noqa: ANN401 - any JSON
+def find_values(item: Any, text: str) -> list[Any]:  # noqa: ANN401 - any JSON
     """Return the values at a path. Raises `ValueError` for a wrong path."""
     found = [item]
     for step in parse_path(text):
@@ -81,13 +81,13 @@ def _items(value: Any) -> list[Any]:  # noqa: ANN401 - any JSON
 def _condition(found: re.Match[str]) -> Step:
     field, text = found["field"], found["value"]
     if text is None:
-        return lambda value: [one for one in _items(value) if find(one, field)]
+        return lambda value: [one for one in _items(value) if find_values(one, field)]
     wanted = re.sub(r"\\(.)", r"\1", text[1:-1]) if text[0] in "'\"" else json.loads(text)
     compare = _OPERATORS[found["operator"]]
 
     def matches(item: Any) -> bool:  # noqa: ANN401 - any JSON
         try:
-            return any(compare(value, wanted) for value in find(item, field))
+            return any(compare(value, wanted) for value in find_values(item, field))
         except TypeError:
             return False
 

@@ -23,7 +23,7 @@ class UnequalValue(ValueError):
     """The value of a `test` is another one."""
 
 
-def apply_operations(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any JSON
+def apply_json_patch(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any JSON
     """Return the patched value. Raises `StatusError`."""
     if not isinstance(operations, list):
         raise bad_request("a JSON patch is a list of operations")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 
-def merge(value: Any, patch: Any) -> Any:  # noqa: ANN401 - any JSON
+def apply_merge_patch(value: Any, patch: Any) -> Any:  # noqa: ANN401 - any JSON
     """Return the patched value."""
     if not isinstance(patch, dict):
         return patch
@@ -14,5 +14,5 @@ def merge(value: Any, patch: Any) -> Any:  # noqa: ANN401 - any JSON
         if change is None:
             merged.pop(name, None)
         else:
-            merged[name] = merge(merged.get(name), change)
+            merged[name] = apply_merge_patch(merged.get(name), change)
     return merged

@@ -34,7 +34,7 @@ _REPEATED_BYTES_MAX: Final = 512 * 1024
 _encode = msgspec.json.Encoder(order="sorted").encode
 
 
-def patch_object(value: Any, patch: dict[str, Any], struct: str) -> dict[str, Any]:  # noqa: ANN401
+def apply_strategic_merge_patch(value: Any, patch: dict[str, Any], struct: str) -> dict[str, Any]:  # noqa: ANN401
     """Return the patched value of a struct. Raises `StatusError`."""
     directive = patch.get(_DIRECTIVE, "merge")
     if directive not in ("merge", "replace", "delete"):
@@ -81,7 +81,7 @@ def _fields(struct: str) -> dict[str, Field]:
 def _patch_field(value: Any, change: Any, field: Field | None, order: Any) -> Any:  # noqa: ANN401
     kind = field.type if field is not None else ""
     if isinstance(change, dict):
-        return patch_object(value, change, kind.removeprefix("map "))
+        return apply_strategic_merge_patch(value, change, kind.removeprefix("map "))
     if not isinstance(change, list) or field is None or "merge" not in field.patch_strategy:
         return change
     present = _as_list(value)
@@ -111,10 +111,10 @@ def _merge_items(present: list[Any], change: list[Any], key: str, struct: str) -
                 del merged[deleted]
         elif same := positions[identity]:
             repeats.count(identity, merged[same[0]])
-            merged[same[0]] = patch_object(merged[same[0]], item, struct)
+            merged[same[0]] = apply_strategic_merge_patch(merged[same[0]], item, struct)
         else:
             same.append(position)
-            merged[position] = patch_object({}, item, struct)
+            merged[position] = apply_strategic_merge_patch({}, item, struct)
     return list(merged.values())
 
 

@@ -30,9 +30,13 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     subtract_resources,
 )
-from decube.parts.orchestrator.registry.quotas.evaluator import concerned, is_in_scope, usage_of
+from decube.parts.orchestrator.registry.quotas.evaluator import concerned, matches_scopes, usage_of
 from decube.parts.orchestrator.registry.storage.rows import encode
-from decube.parts.orchestrator.registry.storage.transactions import NOTHING, Besides, is_at
+from decube.parts.orchestrator.registry.storage.transactions import (
+    NO_EXTRA_OPERATIONS,
+    ExtraOperations,
+    revision_equals,
+)
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.store.types import Put
 
@@ -46,7 +50,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 
-_FREE: Final = nullcontext(NOTHING)
+_FREE: Final = nullcontext(NO_EXTRA_OPERATIONS)
 _QUOTAS: Final = (RESOURCE_QUOTAS,)
 
 
@@ -60,7 +64,7 @@ class Charging:
 
     def charge(
         self, kind: ResourceKind, item: Object, before: Object | None = None
-    ) -> AbstractAsyncContextManager[Besides]:
+    ) -> AbstractAsyncContextManager[ExtraOperations]:
         """Return what the transaction must do besides. Raises `Refused`."""
         if (
             self._known is None
@@ -74,10 +78,10 @@ class Charging:
     @asynccontextmanager
     async def _charge(
         self, known: Listers, kind: ResourceKind, item: Object, before: Object | None
-    ) -> AsyncIterator[Besides]:
+    ) -> AsyncIterator[ExtraOperations]:
         namespace = item["metadata"].get("namespace", "")
         if not await known.all(RESOURCE_QUOTAS, namespace):
-            yield NOTHING
+            yield NO_EXTRA_OPERATIONS
             return
         lock = self._locks.setdefault(namespace, asyncio.Lock())
         async with lock:
@@ -92,23 +96,25 @@ class Charging:
 
     def _charges(
         self, kind: ResourceKind, item: Object, before: Object | None, quotas: list[Object]
-    ) -> Besides:
+    ) -> ExtraOperations:
         now = self._clock.now()
         usage = usage_of(kind, item, now)
         more = usage if before is None else subtract_resources(usage, usage_of(kind, before, now))
         changed = []
         for quota in quotas:
-            if not is_in_scope(quota, kind, item):
+            if not matches_scopes(quota, kind, item):
                 continue
-            was_counted = before is not None and is_in_scope(quota, kind, before)
+            was_counted = before is not None and matches_scopes(quota, kind, before)
             needed = more if was_counted else usage
             if needed and (used := _used(quota, kind, item, needed)):
                 changed.append(
                     {**quota, "status": {**quota["status"], "used": format_resources(used)}}
                 )
         places = [(one, RESOURCE_QUOTAS.key(*_place(one))) for one in changed]
-        return Besides(
-            tuple(is_at(key, int(one["metadata"]["resourceVersion"])) for one, key in places),
+        return ExtraOperations(
+            tuple(
+                revision_equals(key, int(one["metadata"]["resourceVersion"])) for one, key in places
+            ),
             tuple(Put(key, encode(RESOURCE_QUOTAS, one)) for one, key in places),
         )
 

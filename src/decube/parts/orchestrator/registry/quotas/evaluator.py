@@ -42,7 +42,7 @@ _OF_PODS: Final = frozenset(
 _ENDED: Final = ("Failed", "Succeeded")
 
 
-def counts_of(kind: ResourceKind) -> ResourceList:
+def object_count_usage(kind: ResourceKind) -> ResourceList:
     """Return what each object of a kind uses."""
     counts = {f"count/{kind.title}": ONE}
     return {**counts, kind.title: ONE} if kind.title in _OLD_NAMES else counts
@@ -50,7 +50,7 @@ def counts_of(kind: ResourceKind) -> ResourceList:
 
 def usage_of(kind: ResourceKind, item: Object, now: datetime) -> ResourceList:
     """Return all that an object uses."""
-    found = counts_of(kind)
+    found = object_count_usage(kind)
     if kind is PODS:
         return {} if is_record(item) else found | _usage_of_pod(item, now)
     if kind is SERVICES:
@@ -117,7 +117,7 @@ def _usage_of_pod(pod: Object, now: datetime) -> ResourceList:
 _BEST_EFFORT: Final = "BestEffort"
 
 
-def is_in_scope(quota: Object, kind: ResourceKind, item: Object) -> bool:
+def matches_scopes(quota: Object, kind: ResourceKind, item: Object) -> bool:
     """Return whether an object matches all scopes of a quota."""
     spec = quota["spec"]
     conditions = [{"scopeName": name, "operator": "Exists"} for name in spec.get("scopes", ())]

@@ -36,7 +36,7 @@ _START: Final = b'{"encrypted":"'
 _END: Final = b'"}'
 
 
-class SealedStore(DelegatingStore):
+class EncryptingStore(DelegatingStore):
     """A store in which Secrets are encrypted. Its users see them as they are."""
 
     def __init__(self, store: Store, encryption: Encryption) -> None:
@@ -123,7 +123,7 @@ def _may_have_secrets(first: bytes, last: bytes) -> bool:
 class _OpenedWatch:
     """The batches of a watch, with readable Secrets."""
 
-    def __init__(self, batches: Watch, store: SealedStore) -> None:
+    def __init__(self, batches: Watch, store: EncryptingStore) -> None:
         self._batches = batches
         self._store = store
         self.request_progress = batches.request_progress

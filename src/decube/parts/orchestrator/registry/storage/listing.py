@@ -10,7 +10,7 @@ from decube.kit.errors import Compacted, Invalid
 from decube.model.metadata import ResourceVersion
 from decube.objects.continue_token import Position, listing_digest, read_token, write_token
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.registry.storage.selection import Selection, view_of
+from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate, view_of
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.pages import next_page_keys
 from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, Revision
@@ -18,7 +18,7 @@ from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, Revisio
 if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.storage.selection import View
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.store.protocol import Store
     from decube.store.types import RangeResult
 
@@ -40,7 +40,7 @@ class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
     """A list of a namespace, or of all with "". With a `revision`, as it was then."""
 
     namespace: str = ""
-    selection: Selection
+    selection: SelectionPredicate
     limit: int = 0
     token: str = ""
     revision: int = LATEST
@@ -62,7 +62,11 @@ class Listing:
     """
 
     def __init__(
-        self, store: Store, kind: ResourceKind, query: ListQuery, cache: Cache[View] | None = None
+        self,
+        store: Store,
+        kind: ResourceKind,
+        query: ListQuery,
+        cache: Cache[ObjectView] | None = None,
     ) -> None:
         """Read the token of the query. Raises `StatusError`.
 

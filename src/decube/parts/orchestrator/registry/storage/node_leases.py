@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, RangeResult
 
-NAMESPACE: Final = "kube-node-lease"
-_ROOT: Final = LEASES.key(NAMESPACE, "")
+NODE_LEASE_NAMESPACE: Final = "kube-node-lease"
+_ROOT: Final = LEASES.key(NODE_LEASE_NAMESPACE, "")
 RENEW_TIME: Final = b'"renewTime":"'
 _IN_MEMORY_S: Final = 8.0
 """How long a server that does not lead keeps renewals for itself: less than the usual interval."""
@@ -47,7 +47,7 @@ class _Renewal(NamedTuple):
     last_s: float
 
 
-class NodeLeases(DelegatingStore):
+class NodeLeaseStore(DelegatingStore):
     """A store that has the renewals. All servers of the API read through it."""
 
     def __init__(self, store: Store, clock: Clock, is_leader: Callable[[], bool]) -> None:
@@ -154,10 +154,10 @@ class Renewal(NamedTuple):
     digest: bytes
 
 
-class RepeatedRenewals:
+class RenewalCache:
     """Remembers the last renewal of each lease, with the revision of the lease."""
 
-    def __init__(self, leases: NodeLeases) -> None:
+    def __init__(self, leases: NodeLeaseStore) -> None:
         self._leases = leases
         self._known: dict[bytes, tuple[int, bytes]] = {}
 
@@ -180,7 +180,7 @@ class RepeatedRenewals:
             self._known[key] = (revision, sent.digest)
 
 
-def read_renewal(content: bytes, content_type: str, options: WriteOptions) -> Renewal | None:
+def parse_renewal(content: bytes, content_type: str, options: WriteOptions) -> Renewal | None:
     """Find the time in the text of a lease. None if it is not written as usual."""
     start = content.find(RENEW_TIME) + len(RENEW_TIME)
     end = start + _TIME_BYTES

@@ -83,7 +83,7 @@ def is_in_version(kind: ResourceKind, value: bytes) -> bool:
     return value.startswith(_head(kind))
 
 
-def answered(kind: ResourceKind, value: bytes, revision: int) -> bytes:
+def response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return the JSON of a stored object with its resource version."""
     head = _head(kind)
     if value.startswith(head) and not _has_defaults(kind):

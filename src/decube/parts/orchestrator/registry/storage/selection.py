@@ -93,7 +93,7 @@ class _Spec(msgspec.Struct, frozen=True, gc=False, rename="camel"):
     node_name: str = ""
 
 
-class View(msgspec.Struct, frozen=True, gc=False):
+class ObjectView(msgspec.Struct, frozen=True, gc=False):
     """What a cache keeps of each object beside its JSON."""
 
     metadata: _Meta = _Meta()
@@ -124,11 +124,11 @@ class _Custom(msgspec.Struct):
     metadata: _Meta = _Meta()
 
 
-_DECODER: Final = msgspec.json.Decoder(View)
+_DECODER: Final = msgspec.json.Decoder(ObjectView)
 _CUSTOM_DECODER: Final = msgspec.json.Decoder(_Custom)
 
 
-def view_of(row: KeyValue) -> View:
+def view_of(row: KeyValue) -> ObjectView:
     """Read a row. Raises `Corrupt`."""
     try:
         try:
@@ -136,36 +136,36 @@ def view_of(row: KeyValue) -> View:
         except msgspec.ValidationError:
             if row.key.startswith(_PODS):
                 raise
-            return View(_CUSTOM_DECODER.decode(row.value).metadata)
+            return ObjectView(_CUSTOM_DECODER.decode(row.value).metadata)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"the stored object {escaped(row.key)} cannot be read: {error}") from error
 
 
-def namespace_of(view: View) -> Iterator[str]:
+def namespace_of(view: ObjectView) -> Iterator[str]:
     """Return the namespace of an object that is in one."""
     if view.metadata.namespace:
         yield view.metadata.namespace
 
 
-def node_of(view: View) -> Iterator[str]:
+def node_of(view: ObjectView) -> Iterator[str]:
     """Return the node of a pod that has one."""
     if view.spec.node_name:
         yield view.spec.node_name
 
 
-def owners_of(view: View) -> Iterator[str]:
+def owners_of(view: ObjectView) -> Iterator[str]:
     """Return the ids of all owners."""
     for owner in view.metadata.owner_references:
         yield owner.uid
 
 
-def unowned_in(view: View) -> Iterator[str]:
+def unowned_in(view: ObjectView) -> Iterator[str]:
     """Return the namespace of an object without a controller, which one can adopt."""
     if view.controller is None:
         yield view.metadata.namespace
 
 
-class Selection(msgspec.Struct, frozen=True):
+class SelectionPredicate(msgspec.Struct, frozen=True):
     """The objects that a client wants. `fields` are conditions: field, value, and whether equal."""
 
     kind: Any
@@ -181,7 +181,7 @@ class Selection(msgspec.Struct, frozen=True):
         """Return the only value that a field may have, "" if it may have others."""
         return next((value for name, value, equal in self.fields if equal and name == field), "")
 
-    def matches(self, row: KeyValue, view: View) -> bool:
+    def matches(self, row: KeyValue, view: ObjectView) -> bool:
         """Return whether an object is selected."""
         if not self.labels.matches(view.labels):
             return False
@@ -216,13 +216,13 @@ class Selection(msgspec.Struct, frozen=True):
         return item
 
 
-def read_selection(kind: ResourceKind, labels: str, fields: str) -> Selection:
+def parse_predicate(kind: ResourceKind, labels: str, fields: str) -> SelectionPredicate:
     """Read the selectors of a request. Raises `Refused`."""
     try:
         selector = parse_selector(labels, "labelSelector")
     except Invalid as error:
         raise bad_request(f"unable to parse requirement: {error.message}") from error
-    return Selection(kind, selector, tuple(_conditions(kind, fields)))
+    return SelectionPredicate(kind, selector, tuple(_conditions(kind, fields)))
 
 
 def _conditions(kind: ResourceKind, text: str) -> Iterator[tuple[str, str, bool]]:

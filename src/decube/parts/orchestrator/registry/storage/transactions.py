@@ -26,21 +26,21 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue, LeaseId, Operation
 
 
-class Besides(NamedTuple):
+class ExtraOperations(NamedTuple):
     """What else the transaction that writes an object requires and writes."""
 
     compares: tuple[Compare, ...] = ()
     writes: tuple[Operation, ...] = ()
 
 
-NOTHING: Final = Besides()
+NO_EXTRA_OPERATIONS: Final = ExtraOperations()
 
 
 async def swap(
     store: Store,
     row: KeyValue,
     write: Operation,
-    besides: Besides = NOTHING,
+    besides: ExtraOperations = NO_EXTRA_OPERATIONS,
     *,
     frees_space: bool = False,
 ) -> int | KeyValue | None:
@@ -49,14 +49,14 @@ async def swap(
     A write that `frees_space` is a step of a deletion, which a full store accepts too.
     """
     read = RangeRequest(range=KeyRange(row.key))
-    compares = (is_at(row.key, row.mod_revision), *besides.compares)
+    compares = (revision_equals(row.key, row.mod_revision), *besides.compares)
     writes = (write, *besides.writes)
     request = Txn(compares=compares, success=writes, failure=(read,), beyond_quota=frees_space)
     answer = await store.txn(request)
     return answer.revision if answer.succeeded else row_in(answer.results)
 
 
-def is_at(key: bytes, revision: int) -> Compare:
+def revision_equals(key: bytes, revision: int) -> Compare:
     """Return the condition that a key was last written at a revision; 0: it does not exist."""
     return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
 

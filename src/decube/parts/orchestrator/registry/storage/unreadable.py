@@ -64,11 +64,11 @@ def check_row(row: KeyValue) -> None:
 def require_readable(kind: ResourceKind, row: KeyValue) -> KeyValue:
     """Return a row that a request needs. Raises `StatusError` if it is unreadable."""
     if reason := unreadable_reason(row):
-        raise StatusError("InternalError", describe(kind, row.key, reason))
+        raise StatusError("InternalError", unreadable_message(kind, row.key, reason))
     return row
 
 
-def describe(kind: ResourceKind, key: bytes, reason: str) -> str:
+def unreadable_message(kind: ResourceKind, key: bytes, reason: str) -> str:
     """Return the message about an unreadable row."""
     return f"{object_name(kind, key)} is unreadable ({reason}): {REMEDY}"
 

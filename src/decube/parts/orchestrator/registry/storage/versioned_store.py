@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _KINDS_MAX: Final = 1024
 
 
-def store_of(store: Store, kind: ResourceKind, known: Listers | None) -> Store:
+def store_for(store: Store, kind: ResourceKind, known: Listers | None) -> Store:
     """Return a store that has the objects of a kind in its version."""
     if known is None or kind.custom is None or kind.custom.conversion is None:
         return store

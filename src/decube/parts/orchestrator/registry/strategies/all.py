@@ -20,7 +20,7 @@ from decube.parts.orchestrator.registry.strategies.certificates import Certifica
 from decube.parts.orchestrator.registry.strategies.core.endpoint_slices import EndpointSlices
 from decube.parts.orchestrator.registry.strategies.core.table import CORE_RULES
 from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
-    DefinitionRules,
+    CustomResourceDefinitionStrategy,
 )
 from decube.parts.orchestrator.registry.strategies.ingresses import IngressClasses, Ingresses
 from decube.parts.orchestrator.registry.strategies.network_policies import NetworkPolicies
@@ -42,7 +42,7 @@ _WITHOUT_STATUS: Final = (
 )
 _RULES: Final[Mapping[str, Strategy]] = {
     **CORE_RULES,
-    "customresourcedefinitions.apiextensions.k8s.io": DefinitionRules(),
+    "customresourcedefinitions.apiextensions.k8s.io": CustomResourceDefinitionStrategy(),
     **WORKLOADS,
     "mutatingadmissionpolicies.admissionregistration.k8s.io": MutatingPolicies(),
     "mutatingadmissionpolicybindings.admissionregistration.k8s.io": MutatingBindings(),

@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
 
-FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
+CLEANUP_FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
 _APPROVAL: Final = "api-approved.kubernetes.io"
 _PROTECTED: Final = (".k8s.io", ".kubernetes.io")
 
 
-class DefinitionRules(Strategy):
+class CustomResourceDefinitionStrategy(Strategy):
     """A definition. Its controller accepts the names, and deletes the objects at the end."""
 
-    finalizer = FINALIZER
+    finalizer = CLEANUP_FINALIZER
 
     def default(self, item: Object) -> None:
         """Derive the names that are missing."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.registry.custom.json_path import find
+from decube.parts.orchestrator.registry.custom.json_path import find_values
 from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     NEW,
     Checker,
@@ -22,7 +22,7 @@ _GO_TYPES: Final = {str: "string", float: "float64", bool: "bool", list: "[]inte
 _REPLICAS_MAX: Final = 2**31 - 1
 
 
-class CustomRules(Strategy):
+class CustomResourceStrategy(Strategy):
     """The rules of a custom kind."""
 
     def __init__(self, custom: CustomType) -> None:
@@ -80,7 +80,7 @@ class CustomRules(Strategy):
         if scale is None:
             return
         for path in (scale.spec_replicas_path, scale.status_replicas_path):
-            for number in find(item, path):
+            for number in find_values(item, path):
                 if type(number) is not int:
                     kind = _GO_TYPES.get(type(number), "map[string]interface {}")
                     text = f"{path} accessor error: {number} is of the type {kind}, expected int64"

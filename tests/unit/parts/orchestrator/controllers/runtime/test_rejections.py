@@ -11,7 +11,7 @@ from tests.support.sample_objects import kind_named, sample
 from decube.parts.orchestrator.controllers.notes import notes_of
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Outcome, _note
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.registry.admission.webhooks.admission_review import Denial
+from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ def test_a_webhook_is_reported_whatever_reason_it_gives(reason: str) -> None:
     """These reasons were taken for signs of an old cache."""
     outcome, owner = Outcome(), sample("Job", "web")
     owner["metadata"]["uid"] = "1"
-    denial = Denial("hook", {"reason": reason, "message": "no", "details": {"causes": [{}]}})
+    denial = WebhookDenial("hook", {"reason": reason, "message": "no", "details": {"causes": [{}]}})
     _note(outcome, Create(kind_named("Pod"), sample("Pod", "web")), denial)
     (event,) = notes_of(owner, outcome)
     assert event.reason == "FailedCreate"

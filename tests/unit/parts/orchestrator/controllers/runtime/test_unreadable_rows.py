@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import DeleteOptions
-from decube.parts.orchestrator.registry.storage.selection import Selection
+from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ async def test_a_watch_sees_no_deletion_until_the_row_is_deleted() -> None:
     """Agents got DELETED for a damaged pod, and stopped its containers."""
     async with new_control_plane() as plane:
         pod, pods = await plane.create(sample("Pod", "web")), kind_named("Pod")
-        everything = Selection(pods)
+        everything = SelectionPredicate(pods)
         seen = int(pod["metadata"]["resourceVersion"])
         watch = await plane.feeds.of(pods).open("", everything, seen)
         await damage(plane, "Pod", "web")

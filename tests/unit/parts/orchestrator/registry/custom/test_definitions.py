@@ -8,11 +8,11 @@ import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
-    DefinitionRules,
+    CustomResourceDefinitionStrategy,
     check_selectable,
 )
 
-RULES = DefinitionRules()
+RULES = CustomResourceDefinitionStrategy()
 TEXT = {"type": "string"}
 
 

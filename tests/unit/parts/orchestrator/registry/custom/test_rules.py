@@ -12,7 +12,7 @@ import pytest
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import check_rules, compile_rules
 from decube.parts.orchestrator.registry.custom.schema.structural import Schema
 
@@ -26,12 +26,12 @@ FIELDS = {
 
 
 @pytest.fixture(scope="module")
-def process() -> RuleProcess:
-    return RuleProcess()
+def process() -> CelEvaluator:
+    return CelEvaluator()
 
 
 async def faults(
-    process: RuleProcess,
+    process: CelEvaluator,
     rule: str,
     spec: dict[str, Any],
     old: dict[str, Any] | None = None,
@@ -46,7 +46,7 @@ async def faults(
     return [str(cause) for cause in causes]
 
 
-async def test_a_false_rule_refuses_with_its_message(process: RuleProcess) -> None:
+async def test_a_false_rule_refuses_with_its_message(process: CelEvaluator) -> None:
     rule = "self.items.exists(x, x == self.name)"
     spec = {"name": "a", "items": ["b"]}
     assert await faults(process, rule, {**spec, "name": "b"}) == []
@@ -66,12 +66,12 @@ def ended() -> subprocess.Popen[bytes]:
 
 async def test_a_process_that_has_ended_is_replaced(ended: subprocess.Popen[bytes]) -> None:
     """The first request after a pause could fail: "the server could not serve the request"."""
-    process = RuleProcess()
+    process = CelEvaluator()
     process._process = ended
     assert await faults(process, "self.name == 'a'", {"name": "a"}) == []
 
 
-async def test_rules_compare_with_the_old_value(process: RuleProcess) -> None:
+async def test_rules_compare_with_the_old_value(process: CelEvaluator) -> None:
     rule = "self.name == oldSelf.name"
     assert await faults(process, rule, {"name": "a"}) == []
     assert await faults(process, rule, {"name": "a"}, {"name": "b"}) != []
@@ -80,13 +80,13 @@ async def test_rules_compare_with_the_old_value(process: RuleProcess) -> None:
     assert await faults(process, rule, {"name": "oldSelf"}, {}, optionalOldSelf=True) == []
 
 
-async def test_moments_are_compared_as_such(process: RuleProcess) -> None:
+async def test_moments_are_compared_as_such(process: CelEvaluator) -> None:
     rule = "self.end__dash__time > self.start"
     spec = {"start": "2026-01-01T01:00:00+02:00", "end-time": "2026-01-01T00:00:00Z"}
     assert await faults(process, rule, spec) == []
 
 
-async def test_an_expensive_rule_is_refused(process: RuleProcess) -> None:
+async def test_an_expensive_rule_is_refused(process: CelEvaluator) -> None:
     """CEL only limits iterations, which take minutes with long texts."""
     rule = "self.items.all(x, !self.name.matches('(a|b)*c'))"
     with pytest.raises(StatusError, match="too much time or memory"):
@@ -94,7 +94,7 @@ async def test_an_expensive_rule_is_refused(process: RuleProcess) -> None:
     assert await faults(process, "self.name == 'a'", {"name": "a"}) == []
 
 
-async def test_wrong_rules_are_refused_with_the_definition(process: RuleProcess) -> None:
+async def test_wrong_rules_are_refused_with_the_definition(process: CelEvaluator) -> None:
     rules = [{"rule": "self.a +"}, {"rule": "nothing(self)"}, {"rule": "self.a == 1"}]
     schema = {"type": "object", "x-kubernetes-validations": rules}
     item = {"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}}

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.schema.reading import Unknown
 from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType, Scale
-from decube.parts.orchestrator.registry.storage.rows import answered, decode, encode
+from decube.parts.orchestrator.registry.storage.rows import decode, encode, response_json
 
 PORT = {
     "type": "object",
@@ -191,4 +191,4 @@ def test_stored_objects_get_new_defaults() -> None:
     row = encode(plain, {"metadata": {"name": "a"}})
     kind = replace(plain, custom=custom)
     assert decode(kind, row, 7)["size"] == 1
-    assert msgspec.json.decode(answered(kind, row, 7)) == decode(kind, row, 7)
+    assert msgspec.json.decode(response_json(kind, row, 7)) == decode(kind, row, 7)

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.pods import referenced_objects
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 
 _MIRROR: Final = "kubernetes.io/config.mirror"
 _RESTRICTED: Final = "node-restriction.kubernetes.io/"
@@ -35,7 +35,7 @@ _ALLOWED_LABELS: Final = (
 )
 
 
-def check_node(request: AdmissionRequest) -> None:
+def check_node(request: AdmissionAttributes) -> None:
     """Refuse what an agent may not write. Raises `Refused`."""
     user = request.client.user
     if user is None or not (node := node_of(user)):
@@ -80,7 +80,7 @@ def _fault_of_node(node: str, item: Object, old: Object | None) -> str:
     return ""
 
 
-def _fault_of_volume(node: str, request: AdmissionRequest) -> str:
+def _fault_of_volume(node: str, request: AdmissionAttributes) -> str:
     """Return why an agent may not write a volume. It only reports about its own directories."""
     item, old = request.item, request.old
     if item is None or old is None or not is_local(old) or node_of_volume(old) != node:
@@ -96,7 +96,7 @@ def _without_report(volume: Object) -> Object:
     return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
 
-def _fault_of_pod(node: str, request: AdmissionRequest) -> str:
+def _fault_of_pod(node: str, request: AdmissionAttributes) -> str:
     """Return why an agent may not write a pod like this. Labels decide about its Services."""
     item, part = request.item or {}, request.client.subresource
     if request.old is not None and request.old["spec"].get("nodeName") != node:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.plugins.pod_security_standards import (
         Violation,
     )
@@ -80,7 +80,7 @@ class _Standard(NamedTuple):
         return found and f"PodSecurity {self}: {found}"
 
 
-async def check_pod_security(request: AdmissionRequest, known: Listers) -> None:
+async def check_pod_security(request: AdmissionAttributes, known: Listers) -> None:
     """Check an object of a kind in `SECURED`. Raises `Refused`."""
     item, is_pod = request.item, request.kind is PODS
     if item is None or request.client.subresource not in ("", "ephemeralcontainers"):
@@ -97,7 +97,7 @@ async def check_pod_security(request: AdmissionRequest, known: Listers) -> None:
     await offload(await weight_of(request.kind, item), _check_pod, request, item, labels)
 
 
-def _check_pod(request: AdmissionRequest, item: Object, labels: Mapping[str, str]) -> None:
+def _check_pod(request: AdmissionAttributes, item: Object, labels: Mapping[str, str]) -> None:
     """Check the pod in an object by the labels of its namespace. Raises `Refused`."""
     is_pod = request.kind is PODS
     for name in _PATHS[request.kind.title]:
@@ -114,7 +114,7 @@ def _check_pod(request: AdmissionRequest, item: Object, labels: Mapping[str, str
         _log.warning("an object breaks a standard for pods", object=name, error=fault)
 
 
-async def _check_namespace(request: AdmissionRequest, item: Object, known: Listers) -> None:
+async def _check_namespace(request: AdmissionAttributes, item: Object, known: Listers) -> None:
     labels, before = _labels(item), _labels(request.old or {"metadata": {}})
     causes = FieldErrors()
     for key, value in labels.items():

@@ -19,7 +19,7 @@ _CLUSTER_CRITICAL: Final = (
     "Used for system critical pods that must run in the cluster, but can be moved to another node "
     "if necessary."
 )
-BUILT_IN: Final[tuple[Object, ...]] = (
+SYSTEM_PRIORITY_CLASSES: Final[tuple[Object, ...]] = (
     {
         "metadata": {"name": "system-node-critical"},
         "value": SYSTEM_VALUES["system-node-critical"],
@@ -62,7 +62,7 @@ async def set_priority(pod: Object, known: Listers | None) -> None:
 async def _class_of(name: str, known: Listers | None) -> Object | None:
     """Return the class with a name, or the default one without a name."""
     if known is None:
-        built_in = (one for one in BUILT_IN if one["metadata"]["name"] == name)
+        built_in = (one for one in SYSTEM_PRIORITY_CLASSES if one["metadata"]["name"] == name)
         found = next(built_in, None) if name else _USUAL
         return found and {**found, "preemptionPolicy": "PreemptLowerPriority"}
     if name:

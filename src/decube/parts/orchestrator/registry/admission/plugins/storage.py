@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.volumes import storage_class_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 CLAIM_FINALIZER: Final = "kubernetes.io/pvc-protection"
@@ -40,7 +40,7 @@ def _protect(item: Object, finalizer: str, known: Listers | None) -> None:
         item["metadata"]["finalizers"] = [*finalizers, finalizer]
 
 
-async def check_growth(request: AdmissionRequest, known: Listers | None) -> None:
+async def check_growth(request: AdmissionAttributes, known: Listers | None) -> None:
     """Refuse a larger claim that no program would enlarge. Raises `Refused`."""
     item, old = request.item, request.old
     if (

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 _VERSION: Final = "admissionregistration.k8s.io/v1"
@@ -87,7 +87,7 @@ class Misconfigured(Exception):
 
 
 async def params_for(
-    policy: Object, binding: Object, request: AdmissionRequest, known: Listers
+    policy: Object, binding: Object, request: AdmissionAttributes, known: Listers
 ) -> list[Object | None]:
     """Return the parameters; a policy is evaluated for each. Raises `Misconfigured`."""
     wanted, reference = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.registry.admission.policies.bindings import (
 from decube.parts.orchestrator.registry.cel.object_literals import OBJECT, PATCHES, Wanted, untyped
 from decube.parts.orchestrator.registry.cel.protocol import Evaluation
 from decube.parts.orchestrator.registry.field_manager import type_of_kind
-from decube.parts.orchestrator.registry.patches.json_patch import UnequalValue, apply_operations
+from decube.parts.orchestrator.registry.patches.json_patch import UnequalValue, apply_json_patch
 from decube.parts.orchestrator.registry.patches.managed.apply import Malformed, configured
 from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, Shape, shape_of
 from decube.parts.orchestrator.registry.patches.managed.typed_values import merge
@@ -39,13 +39,13 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.policies.bindings import Policy
     from decube.parts.orchestrator.registry.admission.reinvocation import Again
     from decube.parts.orchestrator.registry.cache.listers import Listers
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
-    Complete = Callable[[AdmissionRequest, Object], Object]
+    Complete = Callable[[AdmissionAttributes, Object], Object]
 
 
 class PolicyFailed(StatusError):
@@ -76,13 +76,13 @@ class _Call(NamedTuple):
 class MutatingPolicies:
     """The policies of a cluster. `complete` reads an object that one has changed."""
 
-    def __init__(self, known: Listers, process: RuleProcess, complete: Complete) -> None:
+    def __init__(self, known: Listers, process: CelEvaluator, complete: Complete) -> None:
         self._known = known
         self._process = process
         self._complete = complete
         self._policies = BoundPolicies("MutatingAdmissionPolicy", known)
 
-    async def change(self, request: AdmissionRequest, again: Again, *, is_first: bool) -> bool:
+    async def change(self, request: AdmissionAttributes, again: Again, *, is_first: bool) -> bool:
         """Change the object. Return whether that was necessary. Raises `StatusError`."""
         policies = await self._policies.all()
         if not policies or request.item is None:
@@ -111,7 +111,10 @@ class MutatingPolicies:
         return is_changed
 
     async def _calls(
-        self, policies: list[Policy], request: AdmissionRequest, failures: list[tuple[str, Reason]]
+        self,
+        policies: list[Policy],
+        request: AdmissionAttributes,
+        failures: list[tuple[str, Reason]],
     ) -> list[_Call]:
         """Return which policies are for a request."""
         found = []
@@ -131,7 +134,7 @@ class MutatingPolicies:
         return found
 
     async def _follow(
-        self, call: _Call, request: AdmissionRequest, failures: list[tuple[str, Reason]]
+        self, call: _Call, request: AdmissionAttributes, failures: list[tuple[str, Reason]]
     ) -> bool:
         """Change an object as a policy says. Return whether its conditions are met."""
         spec = call.policy.source["spec"]
@@ -152,14 +155,14 @@ class MutatingPolicies:
                 _add_failure(failures, call.policy, call.binding, str(failure), "Invalid")
         return True
 
-    async def _data(self, call: _Call, request: AdmissionRequest) -> dict[str, Any]:
+    async def _data(self, call: _Call, request: AdmissionAttributes) -> dict[str, Any]:
         namespaced = request.kind.is_namespaced
         namespace = await namespace_of(request, self._known) if namespaced else None
         seen = await request_in(request, call.kind, self._known.converter)
         found = data_of(seen, call.kind)
         return {**found, "params": call.params, "namespaceObject": namespace}
 
-    async def _changed(self, call: _Call, mutation: Object, request: AdmissionRequest) -> Object:
+    async def _changed(self, call: _Call, mutation: Object, request: AdmissionAttributes) -> Object:
         """Return what a mutation makes of an object. Raises `ValueError` and `TypeError`."""
         is_patch = mutation["patchType"] == "JSONPatch"
         source = mutation["jsonPatch" if is_patch else "applyConfiguration"]
@@ -222,7 +225,7 @@ def with_patch(item: Object, value: Any) -> Object:  # noqa: ANN401 - any JSON
             operation["value"] = untyped(operation["value"], _root_of(operation["value"]))
         operations.append(operation)
     try:
-        patched: Object = apply_operations(item, operations)
+        patched: Object = apply_json_patch(item, operations)
     except StatusError as error:
         if isinstance(error.__cause__, UnequalValue):
             return item

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.policies.bindings import Policy
     from decube.parts.orchestrator.registry.cache.listers import Listers
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
     from decube.parts.orchestrator.registry.cel.protocol import Result
 
 _MESSAGE_BYTES_MAX: Final = 5 * 1024
@@ -42,12 +42,12 @@ class Violation(NamedTuple):
 class ValidatingPolicies:
     """The policies of a cluster."""
 
-    def __init__(self, known: Listers, process: RuleProcess) -> None:
+    def __init__(self, known: Listers, process: CelEvaluator) -> None:
         self._known = known
         self._process = process
         self._policies = BoundPolicies("ValidatingAdmissionPolicy", known)
 
-    async def check(self, request: AdmissionRequest) -> None:
+    async def check(self, request: AdmissionAttributes) -> None:
         """Check a request. Raises `StatusError` for the first rule whose binding denies it."""
         denials: list[StatusError] = []
         for policy in await self._policies.all():
@@ -60,7 +60,7 @@ class ValidatingPolicies:
             raise denials[0]
 
     async def _violations(
-        self, policy: Policy, binding: Object, request: AdmissionRequest, kind: ResourceKind
+        self, policy: Policy, binding: Object, request: AdmissionAttributes, kind: ResourceKind
     ) -> list[Violation]:
         """Return what a policy has against a request, with each of its parameters."""
         try:
@@ -122,7 +122,7 @@ def _failure(expression: str, error: str) -> str:
 
 
 def _follow(
-    policy: Policy, binding: Object, request: AdmissionRequest, found: list[Violation]
+    policy: Policy, binding: Object, request: AdmissionAttributes, found: list[Violation]
 ) -> Iterator[StatusError]:
     """Do what a binding wants for violations: warn, log, or return refusals."""
     actions, name = binding["spec"]["validationActions"], binding["metadata"]["name"]

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.client.connections import Answer
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.webhooks.client import Place
 
@@ -112,7 +112,7 @@ def read_patch(response: Response) -> list[Object]:
     return operations or []
 
 
-class Denial(StatusError):
+class WebhookDenial(StatusError):
     """A request that a webhook denied, with the status that it returned."""
 
     def __init__(self, name: str, status: Object) -> None:
@@ -157,7 +157,7 @@ class Caller:
         self._ids = RandomIds()
 
     async def call(
-        self, hook: Object, request: AdmissionRequest, kind: ResourceKind, *, is_mutating: bool
+        self, hook: Object, request: AdmissionAttributes, kind: ResourceKind, *, is_mutating: bool
     ) -> Response:
         """Return what a webhook decides about a request. Raises `WebhookFailed`."""
         version = next((one for one in hook["admissionReviewVersions"] if one in _VERSIONS), "")

@@ -29,11 +29,11 @@ from decube.parts.orchestrator.registry.admission.expressions import data_of, ex
 from decube.parts.orchestrator.registry.admission.matching import Match
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
     Caller,
-    Denial,
+    WebhookDenial,
     WebhookFailed,
     read_patch,
 )
-from decube.parts.orchestrator.registry.patches.json_patch import apply_operations
+from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
@@ -46,13 +46,13 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.admission.attributes import AdmissionRequest
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.reinvocation import Again
     from decube.parts.orchestrator.registry.admission.webhooks.admission_review import Response
     from decube.parts.orchestrator.registry.cache.listers import Listers
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
-    Complete = Callable[[AdmissionRequest, Object], Object]
+    Complete = Callable[[AdmissionAttributes, Object], Object]
 
 _HARMLESS: Final = ("None", "NoneOnDryRun")
 _log = structlog.get_logger("decube.kubernetes")
@@ -61,7 +61,7 @@ _log = structlog.get_logger("decube.kubernetes")
 class Webhooks:
     """The webhooks of a cluster. `complete` reads an object that one has changed."""
 
-    def __init__(self, known: Listers, process: RuleProcess, complete: Complete) -> None:
+    def __init__(self, known: Listers, process: CelEvaluator, complete: Complete) -> None:
         self._known = known
         self._process = process
         self._complete = complete
@@ -69,7 +69,7 @@ class Webhooks:
         self._mutating = Hooks(MUTATING_WEBHOOK_CONFIGURATIONS, known)
         self._validating = Hooks(VALIDATING_WEBHOOK_CONFIGURATIONS, known)
 
-    async def change(self, request: AdmissionRequest, again: Again, *, is_first: bool) -> bool:
+    async def change(self, request: AdmissionAttributes, again: Again, *, is_first: bool) -> bool:
         """Let webhooks change the object. Return whether one did. Raises `StatusError`."""
         if not is_first:
             again.return_to(request.item)
@@ -89,7 +89,7 @@ class Webhooks:
         again.leave(request.item)
         return is_changed
 
-    async def check(self, request: AdmissionRequest) -> None:
+    async def check(self, request: AdmissionAttributes) -> None:
         """Let webhooks check a request. Raises `StatusError`."""
         found = [
             (hook, *await self._seen_by(hook, request)) for hook in await self._validating.all()
@@ -102,8 +102,8 @@ class Webhooks:
                 raise answer
 
     async def _seen_by(
-        self, hook: Hook, request: AdmissionRequest
-    ) -> tuple[ResourceKind | None, AdmissionRequest]:
+        self, hook: Hook, request: AdmissionAttributes
+    ) -> tuple[ResourceKind | None, AdmissionAttributes]:
         """Return the version in which a webhook gets a request, None if it does not get it.
 
         The request has its objects in that version.
@@ -121,7 +121,7 @@ class Webhooks:
         return None if error or is_excluded else kind, seen
 
     async def _ask(
-        self, hook: Hook, request: AdmissionRequest, kind: ResourceKind, *, is_mutating: bool
+        self, hook: Hook, request: AdmissionAttributes, kind: ResourceKind, *, is_mutating: bool
     ) -> Response | None:
         """Return the answer of a webhook, None if it failed and may. Raises `StatusError`."""
         if request.client.is_dry_run and hook.source.get("sideEffects") not in _HARMLESS:
@@ -143,11 +143,15 @@ class Webhooks:
                 annotations=response.audit_annotations,
             )
         if not response.allowed:
-            raise Denial(hook.name, response.status or {})
+            raise WebhookDenial(hook.name, response.status or {})
         return response
 
     async def _patch(
-        self, hook: Hook, request: AdmissionRequest, seen: AdmissionRequest, response: Response
+        self,
+        hook: Hook,
+        request: AdmissionAttributes,
+        seen: AdmissionAttributes,
+        response: Response,
     ) -> bool:
         """Apply a patch to the object that a webhook has seen. Return whether that changes it.
 
@@ -161,7 +165,7 @@ class Webhooks:
             raise internal_error(f'admission webhook "{hook.name}" {text}')
         try:
             weight = await weight_of(request.kind, seen.item) + len(operations)
-            patched = await offload(weight, apply_operations, seen.item, operations)
+            patched = await offload(weight, apply_json_patch, seen.item, operations)
             patched = await object_in(patched, request.kind, self._known.converter)
             item = await offload(weight, self._complete, request, patched)
         except StatusError as error:

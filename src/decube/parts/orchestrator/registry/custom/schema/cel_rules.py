@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cel.evaluator import RuleProcess
+    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
     from decube.parts.orchestrator.registry.custom.schema.structural import Schema
 
 _RULES: Final = "x-kubernetes-validations"
@@ -48,7 +48,7 @@ class _Place(NamedTuple):
 
 
 async def check_rules(
-    process: RuleProcess, item: Object, before: Object | None, schema: Schema, causes: FieldErrors
+    process: CelEvaluator, item: Object, before: Object | None, schema: Schema, causes: FieldErrors
 ) -> None:
     """Add the causes why an object breaks rules. Raises `StatusError`."""
     if not schema.has_rules:
@@ -253,7 +253,7 @@ def check_rule_fields(rules: list[Object], path: str, causes: FieldErrors) -> No
             causes.invalid(f"{field}.fieldPath", place, "must be a valid path")
 
 
-async def compile_rules(process: RuleProcess, item: Object, causes: FieldErrors) -> None:
+async def compile_rules(process: CelEvaluator, item: Object, causes: FieldErrors) -> None:
     """Add the causes why rules of a definition cannot be compiled. Raises `Refused`."""
     found = await offload(LARGE, _rules_in, item)
     for field, rule, fixed in found:
