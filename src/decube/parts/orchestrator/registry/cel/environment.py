@@ -65,7 +65,7 @@ def environment(
         function("sets.equivalent", BOOL, _is_equivalent, LIST, LIST, is_member=False),
         function("sets.intersects", BOOL, _intersects, LIST, LIST, is_member=False),
         function("jsonpatch.escapeKey", TEXT, _escape_key, TEXT, is_member=False),
-        *functions(),
+        *_type_functions(),
     ]
     # Only an extension can add overloads to the functions of other ones.
     extensions = [ext_strings.ExtStrings(), ext_optional.ExtOptional(), ext_lists.ExtLists()]

@@ -17,10 +17,10 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_limits,
     pod_requests,
+    qos_class,
 )
 from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
-from decube.parts.orchestrator.registry.strategies.core.quality import quality_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -135,7 +135,7 @@ def _matches(condition: Object, kind: ResourceKind, spec: Object) -> bool:
         return _selects(condition, spec.get("priorityClassName", ""))
     if scope == "CrossNamespacePodAffinity":
         return any(term.get("namespaces") or "namespaceSelector" in term for term in _terms(spec))
-    is_limited, is_best = "activeDeadlineSeconds" in spec, quality_of(spec) == _BEST_EFFORT
+    is_limited, is_best = "activeDeadlineSeconds" in spec, qos_class(spec) == _BEST_EFFORT
     return {
         "Terminating": is_limited,
         "NotTerminating": not is_limited,

@@ -7,16 +7,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.parts.orchestrator.registry.patches.managed.entries import (
-    UPDATE,
-    Managers,
-    Writer,
-    identity,
-    listed_entries,
-    merge_oldest,
-    read_entries,
-    sent_entries,
-)
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     Fields,
     canonical,
@@ -29,7 +19,6 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import comp
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.patches.managed.entries import Entry
     from decube.parts.orchestrator.registry.patches.managed.typed_values import Changes, ObjectType
 
 APPLY: Final = "Apply"
