@@ -23,7 +23,6 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 from decube.parts.orchestrator.model.pods import is_ready, is_record
 from decube.parts.orchestrator.registry.scale import scale_of
-from decube.parts.orchestrator.registry.storage.records import is_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

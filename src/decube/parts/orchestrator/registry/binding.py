@@ -16,7 +16,6 @@ from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS, kind_of
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
-from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row
 from decube.parts.orchestrator.validation.formats import subdomain
 

@@ -22,7 +22,6 @@ from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
-from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message

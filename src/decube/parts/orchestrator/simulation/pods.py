@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.simulation.programs import MOMENT_S, end_of
 from decube.parts.orchestrator.simulation.statuses import (
     Phase,

@@ -15,7 +15,6 @@ from decube.parts.orchestrator.agent.runtime.worker import PodWorker
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.storage.records import is_record
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient

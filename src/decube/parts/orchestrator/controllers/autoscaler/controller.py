@@ -28,7 +28,6 @@ from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
-from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.reconcile.loop import ReconcileLoop
 
 if TYPE_CHECKING:

@@ -16,7 +16,6 @@ from decube.parts.orchestrator.controllers.runtime.plan import change_of, is_ali
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import controller_reference, uid_of
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.storage.records import is_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

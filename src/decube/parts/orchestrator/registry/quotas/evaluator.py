@@ -19,7 +19,6 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     qos_class,
 )
-from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
 
 if TYPE_CHECKING:

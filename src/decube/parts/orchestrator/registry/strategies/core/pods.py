@@ -6,7 +6,6 @@ from copy import deepcopy
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.storage.records import is_record
 from decube.parts.orchestrator.registry.strategies.base import keep
 from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
 from decube.parts.orchestrator.registry.strategies.core.ephemeral import (
