@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     qos_class,
 )
-from decube.parts.orchestrator.registry.strategies.core.affinity import PREFERRED, REQUIRED
+from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
 from decube.parts.orchestrator.registry.custom.schema.schema_validation import check_schema
-from decube.parts.orchestrator.registry.duplicates import with_repeats
 from decube.parts.orchestrator.registry.strategies.admission.webhooks import (
     check_client,
     check_review_versions,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.duplicates import with_repeats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors

@@ -11,17 +11,29 @@ An endpoint counts as a pod only if the pod is in the namespace of the Service a
 from __future__ import annotations
 
 import asyncio
+import base64
 import secrets
 import socket
+import ssl
+from contextlib import AbstractAsyncContextManager, closing, nullcontext
+from functools import lru_cache
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
-from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookFailed
+import msgspec
 
-from decube.kit.errors import system_reason
+from decube.client.http_client import HttpClient, Request
+from decube.client.rest import Destination
+from decube.kit.errors import DecubeError, system_reason
 from decube.kit.refused_addresses import read_address, refusal_of
-from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES
+from decube.parts.orchestrator.model.kinds import (
+    ENDPOINT_SLICES,
+    NODES,
+    PODS,
+    SERVICES,
+)
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.nodes import is_simulated
 
@@ -29,12 +41,22 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from contextlib import AbstractAsyncContextManager
 
-    from decube.parts.orchestrator.registry.cache.listers import Listers
-
+    from decube.client.connections import Answer
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.cache.listers import Listers
 
 _PORT: Final = 443
 _THIS_MACHINE: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
+
+
+_AUTHORITIES_MAX: Final = 64
+_LATE: Final = "context deadline exceeded"
+_NOT_FOUND: Final = 404
+_SUCCESS: Final = range(200, 300)
+
+
+class WebhookFailed(Exception):
+    """A webhook that could not be called, or whose answer is invalid."""
 
 
 class PodTunnels(Protocol):
@@ -57,6 +79,64 @@ class Place(NamedTuple):
     path: str
     url: str
     pod: Object | None = None
+
+
+async def post(config: Object, review: Object, timeout_s: int, known: Listers) -> bytes:
+    """Send a review to the server of a `clientConfig`, and return its answer.
+
+    Raises `WebhookFailed`.
+    """
+    place = await place_of(config, known)
+    url = f"{place.url}?timeout={timeout_s}s"
+    context = _trusting(config.get("caBundle") or "")
+    to = Destination(
+        f"{place.name}:{place.port}", place.address, place.port, "", context, None, place.name
+    )
+    sent = Request("POST", f"{place.path}?timeout={timeout_s}s", msgspec.json.encode(review))
+    try:
+        async with asyncio.timeout(timeout_s), _tunnel(place, known) as tunnel:
+            with closing(HttpClient(to, tunnel)) as client:
+                answer = await client.send(sent, token="", timeout_s=timeout_s)
+    except TimeoutError as error:
+        raise unreachable(url, _LATE) from error
+    except DecubeError as error:
+        is_late = isinstance(error.__cause__, TimeoutError)
+        raise unreachable(url, _LATE if is_late else error.message) from error
+    if answer.status not in _SUCCESS:
+        raise WebhookFailed(f"failed to call webhook: {_refusal(answer)}")
+    return answer.body
+
+
+def _tunnel(place: Place, known: Listers) -> AbstractAsyncContextManager[socket.socket | None]:
+    if place.pod is None or known.tunnels is None:
+        return nullcontext()
+    return known.tunnels.open(place.pod, place.port)
+
+
+@lru_cache(_AUTHORITIES_MAX)
+def _trusting(authority: str) -> ssl.SSLContext:
+    """Return a context that trusts the CA in a `caBundle`, or those of the system without one.
+
+    Kubernetes also accepts certificates without some extensions, and a bundle that has only the
+    certificate of the server.
+    """
+    try:
+        text = base64.b64decode(authority).decode()
+        context = ssl.create_default_context(cadata=text or None)
+    except (ValueError, ssl.SSLError) as error:
+        text = f"could not get REST client: unable to load root certificates: {error}"
+        raise WebhookFailed(text) from error
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
+def _refusal(answer: Answer) -> str:
+    """Return what an HTTP status means, in the words of Kubernetes' client."""
+    if answer.status == _NOT_FOUND:
+        return "the server could not find the requested resource"
+    text = answer.body[:1024].decode(errors="replace").strip() or "unknown"
+    return f'an error on the server ("{text}") has prevented the request from succeeding'
 
 
 async def place_of(config: Object, known: Listers) -> Place:

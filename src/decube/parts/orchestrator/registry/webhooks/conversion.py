@@ -11,10 +11,7 @@ import msgspec
 
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
-    WebhookFailed,
-    post,
-)
+from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed, post
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind

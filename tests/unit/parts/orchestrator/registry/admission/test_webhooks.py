@@ -16,12 +16,11 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookFailed
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.webhooks.client import permitted
+from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed, permitted
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

@@ -30,10 +30,10 @@ from decube.parts.orchestrator.registry.admission.matching import Match
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
     Caller,
     WebhookDenial,
-    WebhookFailed,
     read_patch,
 )
 from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
+from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrors
-from decube.parts.orchestrator.registry import formats
 from decube.parts.orchestrator.registry.custom.schema.string_formats import (
     FORMATS,
     matcher,
     plain_name,
     program_size,
 )
+from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
