@@ -30,7 +30,7 @@ class CustomResourceDefinitionStrategy(Strategy):
 
     finalizer = CLEANUP_FINALIZER
 
-    def default(self, item: Object) -> None:
+    def set_defaults(self, item: Object) -> None:
         """Derive the names that are missing."""
         spec = item["spec"]
         names = spec["names"]
@@ -42,17 +42,17 @@ class CustomResourceDefinitionStrategy(Strategy):
         if client.get("service"):
             client["service"].setdefault("port", 443)
 
-    def prepare_create(self, item: Object) -> None:
+    def prepare_for_create(self, item: Object) -> None:
         """Remember the stored version."""
-        super().prepare_create(item)
+        super().prepare_for_create(item)
         _add_stored_version(item)
 
-    def prepare_update(self, item: Object, before: Object) -> None:
+    def prepare_for_update(self, item: Object, before: Object) -> None:
         """Remember each version that was ever stored."""
-        super().prepare_update(item, before)
+        super().prepare_for_update(item, before)
         _add_stored_version(item)
 
-    def check(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, item: Object, causes: FieldErrors) -> None:
         """Check a definition."""
         spec = item["spec"]
         check_spec(spec, causes)
@@ -61,13 +61,13 @@ class CustomResourceDefinitionStrategy(Strategy):
             text = 'must be spec.names.plural+"."+spec.group'
             causes.invalid("metadata.name", item["metadata"].get("name", ""), text)
 
-    def check_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new definition."""
-        self.check(item, causes)
+        self.validate(item, causes)
         if item["spec"]["group"].endswith(_PROTECTED):
             _check_approval(item, causes)
 
-    def check_change(self, item: Object, before: Object, causes: FieldErrors) -> None:
+    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Keep the names by which objects are stored."""
         names, old = (one["spec"]["names"] for one in (item, before))
         for field, value, known in (
