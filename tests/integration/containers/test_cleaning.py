@@ -10,8 +10,8 @@ from tests.support.images import Image
 
 from decube.containers.client import ContainerRuntime
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.agent.cleaning import Cleaning
-from decube.parts.orchestrator.agent.runtime.wanted import Facts
+from decube.parts.orchestrator.agent.garbage_collection import Cleaning
+from decube.parts.orchestrator.agent.runtime.cri_config import Facts
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,7 +12,7 @@ from tests.support.containerd import IMAGE
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.log_file import LogFile
+from decube.containers.logs import LogFile
 from decube.containers.types import Container, Exit, Pod
 from decube.kit.errors import DecubeError, NotFound, Unavailable
 

@@ -10,8 +10,8 @@ import pytest
 from tests.support.tools import require
 
 from decube.parts.orchestrator.agent.mounts import unmount
-from decube.parts.orchestrator.agent.volumes.keeper import remove_volumes
-from decube.parts.orchestrator.agent.volumes.storage import Storage
+from decube.parts.orchestrator.agent.volumes.local import Storage
+from decube.parts.orchestrator.agent.volumes.manager import remove_volumes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -14,7 +14,7 @@ from tests.support.agent import Agent, Cluster
 
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock, SystemClock
-from decube.parts.orchestrator.agent.credentials import Credentials
+from decube.parts.orchestrator.agent.certificate_rotation import Credentials
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

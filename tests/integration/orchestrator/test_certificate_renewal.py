@@ -24,8 +24,8 @@ from decube.client.kubernetes.kubeconfig import load_client_config, read_client_
 from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
-from decube.parts.orchestrator.agent.credentials import Credentials
-from decube.parts.orchestrator.agent.joining import join, use_server
+from decube.parts.orchestrator.agent.bootstrap import join, use_server
+from decube.parts.orchestrator.agent.certificate_rotation import Credentials
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

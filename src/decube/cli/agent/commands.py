@@ -77,9 +77,9 @@ def agent(
     """
     import_structlog()
     from decube.client.kubernetes.kubeconfig import load_client_config
+    from decube.parts.orchestrator.agent.bootstrap import join, use_server
     from decube.parts.orchestrator.agent.health import heartbeat_s_of, reported_of
-    from decube.parts.orchestrator.agent.joining import join, use_server
-    from decube.parts.orchestrator.agent.machine import own_address, own_name
+    from decube.parts.orchestrator.agent.node_status import own_address, own_name
     from decube.parts.orchestrator.agent.options import Options
     from decube.parts.orchestrator.agent.process import run
 
@@ -182,7 +182,7 @@ def check(
         decube agent check
     """
     import_structlog()
-    from decube.parts.orchestrator.agent.requirements import check_machine
+    from decube.parts.orchestrator.agent.preflight import check_machine
 
     log_to_stderr()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # It removes its trial pods.
@@ -219,8 +219,8 @@ def import_(
         decube agent import --name localhost/web:1 ./files
     """
     import_structlog()
-    from decube.containers.adding_images import add_archive, add_directory
-    from decube.containers.own_containerd import OwnContainerd
+    from decube.containers.image_import import add_archive, add_directory
+    from decube.containers.managed_containerd import OwnContainerd
 
     if not path.exists():
         raise Invalid(f"there is no file or directory {path}", field="path")

@@ -5,25 +5,23 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.containers.simulated.memory_limits import MemoryLimit
-from decube.containers.simulated.output import Log
-from decube.containers.simulated.settings import settings_of_command
-from decube.containers.simulated.spawning import CannotStart
-from decube.containers.simulated.streams import Streams
+from decube.containers.simulated.launch_spec import settings_of_command
+from decube.containers.simulated.processes import CannotStart, Streams
 from decube.kit.errors import Internal
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.containers.simulated.catalogue import ImageSettings
+    from decube.containers.simulated.images import ImageSettings
     from decube.containers.simulated.namespaces import Namespaces
-    from decube.containers.simulated.spawning import Process, Spawner
-    from decube.containers.simulated.streams import Sink
+    from decube.containers.simulated.processes import Process, Sink, Spawner
     from decube.kit.clock import Clock
 
 _OUTPUT_S_MAX: Final = 1.0
@@ -185,3 +183,83 @@ class SimulatedContainer:
             return await spawner.start(settings, streams.files, processes=place)
         finally:
             streams.release()
+
+
+# MERGED Writes what a container prints to its log.
+
+_LINE_MAX: Final = 16 * 1024
+
+
+class Log:
+    """A log file, as `decube.containers.logs` reads it. Without a path, nothing is written."""
+
+    def __init__(self, path: Path | None, clock: Clock) -> None:
+        self._path = path
+        self._clock = clock
+        self._file = None if path is None else path.open("ab", buffering=0)
+        self._partial: dict[str, bytes] = {}
+
+    def write(self, stream: str, data: bytes) -> None:
+        """Write complete lines, and parts of those that are longer than 16 KiB."""
+        *lines, rest = (self._partial.get(stream, b"") + data).split(b"\n")
+        for line in lines:
+            self._add(stream, line, is_complete=True)
+        while len(rest) > _LINE_MAX:
+            self._add(stream, rest[:_LINE_MAX], is_complete=False)
+            rest = rest[_LINE_MAX:]
+        self._partial[stream] = rest
+
+    def _add(self, stream: str, text: bytes, *, is_complete: bool) -> None:
+        if self._file is None:
+            return
+        time = self._clock.now().astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
+        tag = "F" if is_complete else "P"
+        self._file.write(f"{time} {stream} {tag} ".encode() + text + b"\n")
+
+    def reopen(self) -> None:
+        """Write to a new file, after the last one was renamed."""
+        if self._path is not None and self._file is not None:
+            self._file.close()
+            self._file = self._path.open("ab", buffering=0)
+
+    def close(self) -> None:
+        """Write lines without an end, and close the file."""
+        for stream, rest in self._partial.items():
+            if rest:
+                self._add(stream, rest, is_complete=False)
+        self._partial.clear()
+        if self._file is not None:
+            self._file.close()
+            self._file = None
+
+
+# MERGED The memory limit of a simulated container: a cgroup of either version.
+
+_SECOND: Final = Path("/sys/fs/cgroup")
+_FIRST: Final = _SECOND / "memory"
+_OURS: Final = "decube-simulated"
+
+
+class MemoryLimit:
+    """A group for the processes of one container. Without cgroups there is no limit."""
+
+    def __init__(self, name: str, bytes_max: int) -> None:
+        is_first = _FIRST.is_dir()
+        self._group = (_FIRST if is_first else _SECOND) / f"{_OURS}-{name}"
+        self._events = "memory.oom_control" if is_first else "memory.events"
+        self.entrance = ""
+        """The file into which a process writes 0 to be limited."""
+        with suppress(OSError):
+            self._group.mkdir()
+            limit = "memory.limit_in_bytes" if is_first else "memory.max"
+            (self._group / limit).write_text(str(bytes_max))
+            self.entrance = str(self._group / "cgroup.procs")
+
+    def end(self) -> bool:
+        """Remove the group after its last process. Return whether one was killed for its memory."""
+        is_exceeded = False
+        with suppress(OSError):
+            lines = (self._group / self._events).read_text().splitlines()
+            is_exceeded = any(line.startswith("oom_kill ") and line[9:] != "0" for line in lines)
+            self._group.rmdir()
+        return is_exceeded

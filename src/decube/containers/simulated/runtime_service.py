@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     import grpc
 
     from decube.containers.simulated.containers import SimulatedContainer, SimulatedPod
-    from decube.containers.simulated.machine import Machine
+    from decube.containers.simulated.runtime import Machine
     from decube.containers.simulated.streaming import StreamingServer
 
     _Context = grpc.aio.ServicerContext[object, object]

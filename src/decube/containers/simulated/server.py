@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from decube.containers.simulated.catalogue import Catalogue
 from decube.containers.simulated.faults import Answering, Faults
-from decube.containers.simulated.image_service import ImageService
-from decube.containers.simulated.machine import Machine
+from decube.containers.simulated.images import Catalogue, ImageService
 from decube.containers.simulated.network import PodNetworks
+from decube.containers.simulated.runtime import Machine
 from decube.containers.simulated.runtime_service import RuntimeService
 from decube.containers.simulated.streaming import StreamingServer
 from decube.kit.clock import SystemClock

@@ -12,7 +12,7 @@ import structlog
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.containers.client import ContainerRuntime
-from decube.containers.own_containerd import OwnContainerd
+from decube.containers.managed_containerd import OwnContainerd
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.imports import import_dnspython
@@ -20,27 +20,25 @@ from decube.kit.memory import settle, share_one_heap
 from decube.kit.reserved_directories import reserved
 from decube.kit.supervision import run_supervised
 from decube.kit.until_signal import run_until_signal
-from decube.parts.orchestrator.agent.cleaning import Cleaning
-from decube.parts.orchestrator.agent.credentials import Credentials
-from decube.parts.orchestrator.agent.csi.running import Csi
+from decube.parts.orchestrator.agent.api_servers import Servers
+from decube.parts.orchestrator.agent.certificate_rotation import Credentials
+from decube.parts.orchestrator.agent.csi.mounter import Csi
+from decube.parts.orchestrator.agent.eviction import evict_beyond_limits, evict_when_short
+from decube.parts.orchestrator.agent.garbage_collection import Cleaning
 from decube.parts.orchestrator.agent.health import send_heartbeats, serve_health
-from decube.parts.orchestrator.agent.machine import PODS_MAX, Machine
 from decube.parts.orchestrator.agent.network.policies import Policies
 from decube.parts.orchestrator.agent.network.running import Network
 from decube.parts.orchestrator.agent.network.setup import is_free
-from decube.parts.orchestrator.agent.pressure import evict_when_short
+from decube.parts.orchestrator.agent.node_status import PODS_MAX, Machine, Registration
+from decube.parts.orchestrator.agent.pods.admission import Admission
+from decube.parts.orchestrator.agent.pods.context import Node
+from decube.parts.orchestrator.agent.pods.manager import Pods
+from decube.parts.orchestrator.agent.pods.manifests import Manifests
+from decube.parts.orchestrator.agent.pods.static_pods import StaticPods
 from decube.parts.orchestrator.agent.references import References
-from decube.parts.orchestrator.agent.registration import Registration
-from decube.parts.orchestrator.agent.runtime.admission import Admission
-from decube.parts.orchestrator.agent.runtime.manifests import Manifests
-from decube.parts.orchestrator.agent.runtime.node import Node
-from decube.parts.orchestrator.agent.runtime.pods import Pods
-from decube.parts.orchestrator.agent.runtime.static_pods import StaticPods
-from decube.parts.orchestrator.agent.runtime.wanted import Facts
-from decube.parts.orchestrator.agent.servers import Servers
-from decube.parts.orchestrator.agent.storage_limits import evict_beyond_limits
+from decube.parts.orchestrator.agent.resource_metrics import report_usage
+from decube.parts.orchestrator.agent.runtime.cri_config import Facts
 from decube.parts.orchestrator.agent.streams.tasks import Tasks
-from decube.parts.orchestrator.agent.usage import report_usage
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS

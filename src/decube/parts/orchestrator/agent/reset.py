@@ -10,11 +10,11 @@ import shutil
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.own_containerd import OwnContainerd
+from decube.containers.managed_containerd import OwnContainerd
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.network.removal import remove_network
-from decube.parts.orchestrator.agent.runtime.wanted import UID, log_directory
-from decube.parts.orchestrator.agent.volumes.keeper import remove_volumes
+from decube.parts.orchestrator.agent.runtime.cri_config import UID, log_directory
+from decube.parts.orchestrator.agent.volumes.manager import remove_volumes
 from decube.parts.orchestrator.service_proxy.programs import remove_rules
 
 if TYPE_CHECKING:

@@ -7,8 +7,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.log_changes import LogChanges
-from decube.containers.log_file import LogFile
+from decube.containers.logs import LogChanges, LogFile
 from decube.containers.types import Container, Pod
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.containers.log_changes import Changes
+    from decube.containers.logs import Changes
     from decube.containers.types import Exit
     from decube.parts.jobs.executor.guard.messages import StartFields
 

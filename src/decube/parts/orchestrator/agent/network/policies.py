@@ -16,13 +16,9 @@ from decube.client.http_client import HttpClient
 from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.orchestrator.agent.network.policy_plan import (
-    LocalPod,
-    plan_chains,
-    read_policy,
-)
+from decube.parts.orchestrator.agent.network.policy_plan import LocalPod, plan_chains, read_policy
 from decube.parts.orchestrator.agent.network.policy_rules import PolicyRules
-from decube.parts.orchestrator.agent.runtime.wanted import UID
+from decube.parts.orchestrator.agent.runtime.cri_config import UID
 from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES
 from decube.parts.orchestrator.node_state.problems import POLICY_DEGRADED, Problem
 from decube.parts.orchestrator.policies.types import Changes

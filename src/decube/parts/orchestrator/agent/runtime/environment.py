@@ -7,7 +7,7 @@ from collections import ChainMap
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.wanted import expand, limits_of
+from decube.parts.orchestrator.agent.runtime.cri_config import expand, limits_of
 from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.parts.orchestrator.model.quantities import parse_quantity
 

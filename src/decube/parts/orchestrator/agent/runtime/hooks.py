@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.runtime.checks import Target, check
+from decube.parts.orchestrator.agent.runtime.handlers import Target, check
 
 if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime

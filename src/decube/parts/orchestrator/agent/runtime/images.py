@@ -12,7 +12,7 @@ import msgspec
 
 from decube.containers.types import Login
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.runtime.starting import Blocked
+from decube.parts.orchestrator.agent.pods.sync import Blocked
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qs
 
 from decube.kit.errors import Invalid, NotFound
-from decube.parts.orchestrator.agent.runtime.log_ends import start_of
-from decube.parts.orchestrator.agent.runtime.wanted import log_directory
+from decube.parts.orchestrator.agent.runtime.cri_config import log_directory
+from decube.parts.orchestrator.agent.runtime.log_tail import start_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
     from typing import BinaryIO
 
-    from decube.parts.orchestrator.agent.runtime.node import Node
+    from decube.parts.orchestrator.agent.pods.context import Node
     from decube.parts.orchestrator.agent.streams.tasks import Task
     from decube.parts.orchestrator.agent.streams.upstream import Upstream
 

@@ -15,7 +15,7 @@ from decube.kit.errors import NotFound, Unavailable
 from decube.parts.orchestrator.agent.streams.upstream import copy_both
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.agent.runtime.node import Node
+    from decube.parts.orchestrator.agent.pods.context import Node
     from decube.parts.orchestrator.agent.streams.tasks import Task
     from decube.parts.orchestrator.agent.streams.upstream import Upstream
 

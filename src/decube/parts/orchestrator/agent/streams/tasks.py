@@ -11,15 +11,15 @@ import structlog
 from decube.client.http_client import HttpClient
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.streams.logs import send_log
-from decube.parts.orchestrator.agent.streams.proxying import pass_bytes, pass_request
+from decube.parts.orchestrator.agent.streams.proxy import pass_bytes, pass_request
 from decube.parts.orchestrator.agent.streams.runtime import connect_runtime
 from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.places import Place
-    from decube.parts.orchestrator.agent.runtime.node import Node
-    from decube.parts.orchestrator.agent.servers import Servers
+    from decube.parts.orchestrator.agent.api_servers import Servers
+    from decube.parts.orchestrator.agent.pods.context import Node
 
 _SILENCE_S_MAX: Final = 45.0
 _RETRY_S: Final = 1.0

@@ -7,17 +7,21 @@ is reported, and stays until an administrator adopts or removes it.
 from __future__ import annotations
 
 import asyncio
+import errno
+import re
+import shutil
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 import msgspec
+from msgspec.structs import replace
 
 from decube.client.kubernetes.informer import Informer
+from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
+from decube.parts.orchestrator.agent.mounts import mounts_in
 from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.volumes.local_plan import plan_volume
-from decube.parts.orchestrator.agent.volumes.storage import Storage
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
@@ -26,9 +30,12 @@ from decube.parts.orchestrator.model.local_volumes import (
     STATE,
     DirectoryState,
     VolumeRecord,
+    generation_of,
+    is_deletion_requested,
     is_local,
     node_of_volume,
     orphans_of,
+    record_of,
     state_of,
 )
 from decube.parts.orchestrator.node_state.problems import (
@@ -199,3 +206,110 @@ class LocalVolumes:
             text = msgspec.json.encode(listed).decode() if listed else None
             change = {"metadata": {"annotations": {ORPHANS: text}}}
             await self._api.patch(NODES, "", self._node, change)
+
+
+# MERGED What to do with the directory of a local volume, as a function of its object and its record.
+
+
+class VolumePlan(NamedTuple):
+    """The state that the directory must have, and its new record if it gets one."""
+
+    state: State
+    record: VolumeRecord | None = None
+
+
+def plan_volume(
+    volume: Object, record: VolumeRecord | None, *, exists: bool, pod_uid: str = ""
+) -> VolumePlan:
+    """Return the plan for a directory. `pod_uid` is that of a pod that is about to use it."""
+    generation = generation_of(volume)
+    current = record_of(volume)
+    last = record or replace(current, policy="Delete")
+    is_restored = generation < last.generation
+    if is_deletion_requested(volume):
+        return VolumePlan(State.KEPT if exists and is_restored else State.DELETED)
+    if not exists and state_of(volume) != State.PENDING:
+        return VolumePlan(State.MISSING)
+    if not exists and not pod_uid:
+        return VolumePlan(State.PENDING)
+    is_same = (current.claim_uid, current.policy) == (last.claim_uid, last.policy)
+    if is_restored and not is_same and current.policy == "Delete":
+        # A restore has undone a Retain or an adoption. The old generation keeps the files safe.
+        return VolumePlan(State.PRESENT)
+    pod_uid = pod_uid or last.pod_uid
+    is_changed = not is_same or pod_uid != last.pod_uid
+    generation = max(generation, last.generation) + is_changed
+    return VolumePlan(State.PRESENT, replace(current, generation=generation, pod_uid=pod_uid))
+
+
+# MERGED The directories of a node's local volumes, and a record of the last use of each.
+# MERGED
+# MERGED     storage/NAME/               the files of a volume
+# MERGED     storage-records/NAME.json   its `VolumeRecord`
+# MERGED
+# MERGED All methods block, and raise `OSError`.
+
+_VOLUME_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
+"""It excludes `lost+found`."""
+_DELETED: Final = ".deleted-"
+
+
+class Storage:
+    """The storage below the data directory of an agent."""
+
+    def __init__(self, directory: Path) -> None:
+        self._volumes = directory / "storage"
+        self._records = directory / "storage-records"
+        for path in (self._volumes, self._records):
+            path.mkdir(parents=True, exist_ok=True)
+            path.chmod(0o700)
+
+    def path(self, name: str) -> Path:
+        """Return the directory of a volume."""
+        return self._volumes / name
+
+    def names(self) -> set[str]:
+        """Return the volumes that have a directory."""
+        paths = self._volumes.glob("*")
+        return {path.name for path in paths if _VOLUME_NAME.fullmatch(path.name) and path.is_dir()}
+
+    def create(self, name: str) -> None:
+        """Create an empty directory."""
+        self._volumes.mkdir(mode=0o700, exist_ok=True)
+        self.path(name).mkdir()
+        self.path(name).chmod(0o777)  # Containers run as any user.
+        sync_directory(self._volumes)
+
+    def remove(self, name: str) -> None:
+        """Delete a directory and its record. Of a symbolic link, only the link is deleted."""
+        path = self.path(name)
+        if path.is_symlink():
+            path.unlink()
+        elif mounts := mounts_in(path):
+            raise OSError(errno.EBUSY, f"another file system is mounted at {mounts[0]}")
+        elif path.exists():
+            # After a crash, no pod must find half of the files.
+            path.rename(self._volumes / f"{_DELETED}{name}")
+        self._record_file(name).unlink(missing_ok=True)
+        self.finish_removals()
+
+    def finish_removals(self) -> None:
+        """Delete what is left of removed directories."""
+        for path in self._volumes.glob(f"{_DELETED}*"):
+            shutil.rmtree(path)
+
+    def record(self, name: str) -> VolumeRecord | None:
+        """Return the record of a volume, None if it has none that can be read."""
+        try:
+            return msgspec.json.decode(self._record_file(name).read_bytes(), type=VolumeRecord)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return None
+
+    def save(self, name: str, record: VolumeRecord) -> None:
+        """Replace the record of a volume."""
+        self._records.mkdir(mode=0o700, exist_ok=True)
+        replace_file(self._record_file(name), msgspec.json.encode(record))
+        sync_directory(self._records)
+
+    def _record_file(self, name: str) -> Path:
+        return self._records / f"{name}.json"

@@ -1,0 +1,101 @@
+"""Passes an HTTP request of a client, or a connection of the server, on to a port of a pod."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import Denied, Unavailable
+from decube.parts.orchestrator.agent.streams.runtime import HEAD_BYTES_MAX, read_head
+from decube.parts.orchestrator.agent.streams.upstream import copy_both
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.agent.pods.context import Node
+    from decube.parts.orchestrator.agent.streams.tasks import Task
+    from decube.parts.orchestrator.agent.streams.upstream import Upstream
+
+_CONNECT_S_MAX: Final = 10.0
+_HEAD_S_MAX: Final = 300.0
+_SWITCHING: Final = 101
+
+
+async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
+    """Send the request, and then the answer of the pod. Raises `DecubeError`.
+
+    The version is 1.0, so the answer has no chunks and ends with its connection.
+    """
+    target = f"{task.path}?{task.query}" if task.query else task.path
+    lines = [
+        f"{task.method} {target} HTTP/1.0",
+        f"host: {task.pod['name']}:{task.port}",
+        *(f"{name}: {value}" for name, values in task.headers.items() for value in values),
+    ]
+    reader, writer = await _connect(task, node)
+    try:
+        writer.write("\r\n".join((*lines, "", "")).encode("latin-1"))
+        length = int(task.headers.get("content-length", ["0"])[0])
+        writer.write(await upstream.reader.readexactly(length))
+        await writer.drain()
+        try:
+            async with asyncio.timeout(_HEAD_S_MAX):
+                status, headers = await read_head(reader)
+        except (OSError, ValueError, IndexError, EOFError, asyncio.LimitOverrunError) as error:
+            text = f"port {task.port} of pod {task.pod['name']} gives no answer in HTTP"
+            raise Unavailable(text) from error
+        await upstream.begin(status, headers)
+        # The second way ends when the client has gone, also if the pod is silent.
+        await copy_both(reader, writer, upstream)
+    finally:
+        with suppress(OSError):
+            writer.close()
+
+
+async def pass_bytes(task: Task, node: Node, upstream: Upstream) -> None:
+    """Connect the server with a port of a pod until one of them ends. Raises `DecubeError`."""
+    reader, writer = await _connect(task, node)
+    try:
+        await upstream.begin(_SWITCHING, ())
+        await copy_both(reader, writer, upstream)
+    finally:
+        with suppress(OSError):
+            writer.close()
+
+
+async def _connect(task: Task, node: Node) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to the port of a task. Raises `DecubeError`."""
+    address = await _address(task, node)
+    try:
+        async with asyncio.timeout(_CONNECT_S_MAX):
+            return await asyncio.open_connection(
+                address,
+                task.port,
+                limit=HEAD_BYTES_MAX,
+                ssl=_any_certificate() if task.is_secure else None,
+            )
+    except (OSError, TimeoutError) as error:
+        text = f"pod {task.pod['name']} does not answer on port {task.port}"
+        raise Unavailable(text) from error
+
+
+async def _address(task: Task, node: Node) -> str:
+    """Return the address of a pod. Raises `Unavailable`, and `Denied` for one of this machine."""
+    runs = await node.runs_of(task.pod["uid"])
+    if runs.pod is None:
+        raise Unavailable(f"pod {task.pod['name']} does not run")
+    found = await node.runtime.addresses_of(runs.pod.id)
+    address = next(iter(found), node.address)
+    known = ip_address(address)
+    if known.is_loopback or known.is_link_local or known.is_unspecified:
+        raise Denied(f"the address {address} is not one of a pod")
+    return address
+
+
+def _any_certificate() -> ssl.SSLContext:
+    """Return a context for pods, whose certificates no authority signs."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context

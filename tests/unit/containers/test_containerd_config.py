@@ -1,0 +1,66 @@
+"""Each version of containerd gets its settings where it looks for them."""
+
+from __future__ import annotations
+
+import tomllib
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from decube.containers.containerd_config import (
+    IMAGE_OF_PODS,
+    Version,
+    cgroup_parent,
+    settings_for,
+    version_in,
+)
+
+PLACES = [Path("/usr/lib/cni"), Path("/opt/cni/bin")]
+
+
+def plugins(version: Version) -> dict[str, Any]:
+    text = settings_for(version, PLACES, is_restricted=True, has_overlay=False)
+    found: dict[str, Any] = tomllib.loads(text)["plugins"]
+    return found
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1", (1, 6)),
+        ("containerd github.com/containerd/containerd/v2 v2.1.4 75cb2b7", (2, 1)),
+        ("containerd 2.10.0", (2, 10)),
+        ("containerd built by hand", (1, 0)),
+    ],
+)
+def test_versions_are_found(text: str, expected: tuple[int, int]) -> None:
+    assert version_in(text) == expected
+
+
+def test_the_first_version_has_one_plugin() -> None:
+    pods = plugins(Version(1, 7))["io.containerd.grpc.v1.cri"]
+    assert pods["sandbox_image"] == IMAGE_OF_PODS
+    assert pods["restrict_oom_score_adj"] is True
+    assert pods["containerd"]["snapshotter"] == "native"
+    assert pods["cni"] == {"bin_dir": "/usr/lib/cni"}
+
+
+@pytest.mark.parametrize(
+    ("minor", "cni"),
+    [(0, {"bin_dir": "/usr/lib/cni"}), (1, {"bin_dirs": ["/usr/lib/cni", "/opt/cni/bin"]})],
+)
+def test_the_second_version_separates_images(minor: int, cni: dict[str, object]) -> None:
+    found = plugins(Version(2, minor))
+    images, runtime = (found[f"io.containerd.cri.v1.{name}"] for name in ("images", "runtime"))
+    assert images["pinned_images"] == {"sandbox": IMAGE_OF_PODS}
+    assert images["snapshotter"] == "native"
+    assert runtime == {"restrict_oom_score_adj": True, "cni": cni}
+
+
+def test_pods_get_a_slice_where_systemd_has_the_cgroups() -> None:
+    """Without one, runc refuses the path that containerd chooses."""
+    runtimes = {"runc": {"options": {"SystemdCgroup": True}}, "other": {"options": None}}
+    settings = {"containerd": {"defaultRuntimeName": "runc", "runtimes": runtimes}}
+    assert cgroup_parent(settings, "") == "decube.slice"
+    assert cgroup_parent(settings, "other") == cgroup_parent({}, "") == ""
