@@ -131,7 +131,7 @@ class Containerd:
         async def pods() -> list[str]:
             runtime = ContainerRuntime(self.socket)
             try:
-                return [pod.id for pod in await runtime.pods({})]
+                return [pod.id for pod in await runtime.list_sandboxes({})]
             finally:
                 await runtime.close()
 
@@ -143,8 +143,8 @@ class Containerd:
         async def remove() -> None:
             runtime = ContainerRuntime(self.socket)
             try:
-                for pod in await runtime.pods({}):
-                    await runtime.remove_pod(pod.id)
+                for pod in await runtime.list_sandboxes({}):
+                    await runtime.remove_sandbox(pod.id)
             finally:
                 await runtime.close()
 

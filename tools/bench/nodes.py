@@ -15,7 +15,7 @@ from tests.support.containerd import IMAGE, private_containerd
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.containers.client import ContainerRuntime
-from decube.containers.types import Container, Pod
+from decube.containers.types import ContainerConfig, SandboxConfig
 from tools.bench.figures import MET, MISSED, Section
 from tools.bench.lost_node import measure_lost_node
 from tools.bench.orchestrator import pod_latency_ms
@@ -39,12 +39,16 @@ async def bare_ms(containerd: Containerd) -> float:
     runtime, found = ContainerRuntime(containerd.socket), []
     directory = containerd.directory / "logs"
     for number in range(STARTS):
-        pod = Pod(namespace="bench", name=f"p{number}", uid=str(number), log_directory=directory)
+        pod = SandboxConfig(
+            namespace="bench", name=f"p{number}", uid=str(number), log_directory=directory
+        )
         begun_s = time.monotonic()
-        pod_id = await runtime.run_pod(pod)
-        await runtime.run(pod_id, pod, Container(name="a", image=IMAGE, log_name="a.log"))
+        pod_id = await runtime.run_sandbox(pod)
+        await runtime.run_container(
+            pod_id, pod, ContainerConfig(name="a", image=IMAGE, log_name="a.log")
+        )
         found.append(1000 * (time.monotonic() - begun_s))
-        await runtime.remove_pod(pod_id)
+        await runtime.remove_sandbox(pod_id)
     await runtime.close()
     return statistics.median(found)
 

@@ -13,7 +13,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.client.kubernetes.informer import Change
-from decube.parts.orchestrator.agent.process import GARBAGE
+from decube.parts.orchestrator.agent.process import GC_THRESHOLDS
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.service_proxy.kernel import KernelRules
@@ -91,7 +91,7 @@ async def measure_here(number: int, rounds: int) -> dict[str, list[float]]:
     """Measure in this network."""
     found: dict[str, list[list[float]]] = {name: [] for name in TARGETS_MS}
     every = range(number)
-    gc.set_threshold(*GARBAGE)  # like an agent
+    gc.set_threshold(*GC_THRESHOLDS)  # like an agent
     for _ in range(rounds):
         await commit([REMOVAL])
         load = Load()

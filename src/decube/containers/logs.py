@@ -85,7 +85,7 @@ _HEAD: Final = struct.Struct("iIII")
 _READ_BYTES: Final = 1 << 16
 
 
-class Changes:
+class LogWatch:
     """The changes in one directory. `is_closed`: the runtime has closed a log."""
 
     def __init__(self, watch: int) -> None:
@@ -109,23 +109,23 @@ class Changes:
         self._changed.set()
 
 
-class LogChanges:
+class LogWatcher:
     """Watches directories in the running loop."""
 
     def __init__(self) -> None:
         """Start. Raises `OSError`."""
         self._file = _checked(_SYSTEM.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
-        self._watched: dict[int, Changes] = {}
+        self._watched: dict[int, LogWatch] = {}
         asyncio.get_running_loop().add_reader(self._file, self._take)
 
-    def watch(self, directory: Path) -> Changes:
+    def watch(self, directory: Path) -> LogWatch:
         """Watch a directory until `forget`. Raises `OSError`."""
         kinds = _MODIFY | _CLOSE_WRITE | _CREATE
         watch = _checked(_SYSTEM.inotify_add_watch(self._file, os.fsencode(directory), kinds))
-        changes = self._watched[watch] = Changes(watch)
+        changes = self._watched[watch] = LogWatch(watch)
         return changes
 
-    def forget(self, changes: Changes) -> None:
+    def forget(self, changes: LogWatch) -> None:
         """End a watch."""
         self._watched.pop(changes.watch, None)
         _SYSTEM.inotify_rm_watch(self._file, changes.watch)

@@ -30,7 +30,7 @@ from decube.containers.containerd_config import (
     version_in,
 )
 from decube.containers.pause_image import add_pod_image
-from decube.containers.types import CONTAINERD
+from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.programs import run_program
@@ -51,10 +51,10 @@ _PEER: Final = struct.Struct("3i")
 _log = structlog.get_logger("decube.containers")
 
 
-class OwnContainerd:
+class ManagedContainerd:
     """The containerd at a socket, if it is or can be one that DeCube has started."""
 
-    def __init__(self, place: Path = CONTAINERD) -> None:
+    def __init__(self, place: Path = CONTAINERD_SOCKET) -> None:
         self._place = place
         self._settings = place.parent / "decube.toml"
         self._output = place.parent / "decube.log"
@@ -62,7 +62,7 @@ class OwnContainerd:
     def is_possible(self) -> bool:
         """Return whether this machine has a containerd that only DeCube would start."""
         is_managed = any(one.exists() for one in _SERVICES)
-        is_usual = self._place == CONTAINERD and os.geteuid() == 0
+        is_usual = self._place == CONTAINERD_SOCKET and os.geteuid() == 0
         return is_usual and not is_managed and shutil.which("containerd") is not None
 
     async def ensure(self) -> bool:

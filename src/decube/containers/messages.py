@@ -12,7 +12,13 @@ from typing import TYPE_CHECKING, Final
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
-    from decube.containers.types import Container, Mount, Names, Pod, Security
+    from decube.containers.types import (
+        ContainerConfig,
+        DnsConfig,
+        Mount,
+        SandboxConfig,
+        SecurityOptions,
+    )
 
 _CPU_PERIOD_US: Final = 100_000
 _CPU_QUOTA_US_MIN: Final = 1_000
@@ -46,7 +52,7 @@ _SPREADS: Final = {
 }
 
 
-def pod_config(pod: Pod) -> pb.PodSandboxConfig:
+def pod_config(pod: SandboxConfig) -> pb.PodSandboxConfig:
     """Return the message for a pod."""
     security = pod.security
     context = pb.LinuxSandboxSecurityContext(
@@ -83,7 +89,7 @@ def pod_config(pod: Pod) -> pb.PodSandboxConfig:
     )
 
 
-def container_config(pod: Pod, container: Container) -> pb.ContainerConfig:
+def container_config(pod: SandboxConfig, container: ContainerConfig) -> pb.ContainerConfig:
     """Return the message for a container of a pod."""
     quota_us = round(container.cpus * _CPU_PERIOD_US)
     resources = pb.LinuxContainerResources(
@@ -117,7 +123,7 @@ def container_config(pod: Pod, container: Container) -> pb.ContainerConfig:
     )
 
 
-def _security(pod: Pod, container: Container) -> pb.LinuxContainerSecurityContext:
+def _security(pod: SandboxConfig, container: ContainerConfig) -> pb.LinuxContainerSecurityContext:
     security = container.security
     is_masked = not (security.sees_all_of_proc or security.is_privileged)
     has_user = security.user is not None or bool(security.user_name)
@@ -143,11 +149,11 @@ def _security(pod: Pod, container: Container) -> pb.LinuxContainerSecurityContex
     )
 
 
-def _names(names: Names) -> pb.DNSConfig:
+def _names(names: DnsConfig) -> pb.DNSConfig:
     return pb.DNSConfig(servers=names.servers, searches=names.searches, options=names.options)
 
 
-def _namespaces(pod: Pod, observed: str = "") -> pb.NamespaceOption:
+def _namespaces(pod: SandboxConfig, observed: str = "") -> pb.NamespaceOption:
     # Each container sees only its own processes, unless the pod wants it otherwise.
     processes = pb.POD if pod.shares_processes else pb.TARGET if observed else pb.CONTAINER
     return pb.NamespaceOption(
@@ -166,7 +172,7 @@ def _profile(name: str) -> pb.SecurityProfile:
     return pb.SecurityProfile(profile_type=pb.SecurityProfile.Localhost, localhost_ref=name)
 
 
-def _se_linux(security: Security) -> pb.SELinuxOption | None:
+def _se_linux(security: SecurityOptions) -> pb.SELinuxOption | None:
     return pb.SELinuxOption(**security.se_linux) if security.se_linux else None
 
 

@@ -34,7 +34,7 @@ def connect(socket: Path) -> grpc.aio.Channel:
     return grpc.aio.insecure_channel(f"unix://{socket.absolute()}", options)
 
 
-async def answer_of(call: Awaitable[_T]) -> _T:
+async def response_of(call: Awaitable[_T]) -> _T:
     """Wait for an answer. Raises `DecubeError` with the runtime's reason."""
     try:
         return await call

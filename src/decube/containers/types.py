@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Final, Literal
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-CONTAINERD: Final = Path("/run/containerd/containerd.sock")
+CONTAINERD_SOCKET: Final = Path("/run/containerd/containerd.sock")
 """Where containerd listens, unless its configuration says otherwise."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class Port:
+class PortMapping:
     """A port of the machine that leads to one of a pod. Without an address, all have it."""
 
     container_port: int
@@ -24,7 +24,7 @@ class Port:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Names:
+class DnsConfig:
     """How containers resolve names: the content of `/etc/resolv.conf`."""
 
     servers: tuple[str, ...] = ()
@@ -33,7 +33,7 @@ class Names:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Security:
+class SecurityOptions:
     """What the processes of a container may do.
 
     `user` and `group` are those of the image if they are None. `seccomp` is `default`, `unconfined`
@@ -71,7 +71,7 @@ class Mount:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Pod:
+class SandboxConfig:
     """Containers that share a network, and the directory of their logs.
 
     The runtime accepts one pod for each namespace, name, `uid` and attempt. `uses_host_network`
@@ -86,20 +86,20 @@ class Pod:
     hostname: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
-    names: Names | None = None
-    ports: tuple[Port, ...] = ()
+    names: DnsConfig | None = None
+    ports: tuple[PortMapping, ...] = ()
     uses_host_network: bool = False
     uses_host_processes: bool = False
     uses_host_ipc: bool = False
     shares_processes: bool = False
     cgroup_parent: str = ""
     sysctls: Mapping[str, str] = field(default_factory=dict)
-    security: Security = field(default_factory=Security)
+    security: SecurityOptions = field(default_factory=SecurityOptions)
     runtime_handler: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
-class Container:
+class ContainerConfig:
     """A container of a pod. `log_name` is the file in the pod's directory.
 
     `command` and `arguments` replace the image's own, if they are not empty. 0 means no limit.
@@ -124,12 +124,12 @@ class Container:
     cpus: float = 0.0
     cpu_shares: int = 0
     oom_score: int = 0
-    security: Security = field(default_factory=Security)
+    security: SecurityOptions = field(default_factory=SecurityOptions)
     observes: str = ""
 
 
 @dataclass(frozen=True)
-class Exit:
+class ContainerExit:
     """The end of a container. An exit by a signal has the code 128 + its number."""
 
     code: int
@@ -138,7 +138,7 @@ class Exit:
 
 
 @dataclass(frozen=True, kw_only=True)
-class PodState:
+class Sandbox:
     """A pod as the runtime has it. Times are nanoseconds since 1970."""
 
     id: str
@@ -152,7 +152,7 @@ class PodState:
 
 
 @dataclass(frozen=True, kw_only=True)
-class ContainerState:
+class ContainerInstance:
     """A container as the runtime has it. Times are nanoseconds since 1970, 0 for never."""
 
     id: str
@@ -183,7 +183,7 @@ class Image:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Login:
+class RegistryAuth:
     """The credentials for a registry."""
 
     username: str = ""
@@ -194,7 +194,7 @@ class Login:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Use:
+class ContainerStats:
     """What a container uses. `cpu_ns` grows with its processor time."""
 
     id: str

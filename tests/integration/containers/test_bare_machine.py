@@ -15,7 +15,7 @@ from tests.support.tools import require
 from tests.support.waiting import wait_until
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.types import Pod
+from decube.containers.types import SandboxConfig
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -69,10 +69,12 @@ class WithoutRegistry(Containerd):
 def test_pods_start_without_the_image_of_a_registry(tmp_path: Path) -> None:
     async def start_and_remove(socket: Path) -> list[bool]:
         runtime = ContainerRuntime(socket)
-        pod = Pod(namespace="a", name="a", uid="1", log_directory=tmp_path, uses_host_network=True)
-        pod_id = await runtime.run_pod(pod)
-        found = [one.is_ready for one in await runtime.pods({})]
-        await runtime.remove_pod(pod_id)
+        pod = SandboxConfig(
+            namespace="a", name="a", uid="1", log_directory=tmp_path, uses_host_network=True
+        )
+        pod_id = await runtime.run_sandbox(pod)
+        found = [one.is_ready for one in await runtime.list_sandboxes({})]
+        await runtime.remove_sandbox(pod_id)
         await runtime.close()
         return found
 

@@ -13,7 +13,7 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.logs import LogFile
-from decube.containers.types import Container, Exit, Pod
+from decube.containers.types import ContainerConfig, ContainerExit, SandboxConfig
 from decube.kit.errors import DecubeError, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -29,37 +29,39 @@ RUNTIMES = ("containerd", "simulated")
 async def runtime(containerd: Containerd) -> AsyncIterator[ContainerRuntime]:
     client = ContainerRuntime(containerd.socket)
     yield client
-    for pod in await client.pods({}):
-        await client.remove_pod(pod.id)
+    for pod in await client.list_sandboxes({}):
+        await client.remove_sandbox(pod.id)
     await client.close()
 
 
-def pod_in(directory: Path) -> Pod:
-    return Pod(namespace="tests", name="one", uid="1", log_directory=directory, labels={"a": "b"})
+def pod_in(directory: Path) -> SandboxConfig:
+    return SandboxConfig(
+        namespace="tests", name="one", uid="1", log_directory=directory, labels={"a": "b"}
+    )
 
 
 async def run(
     runtime: ContainerRuntime, directory: Path, *command: str, **fields: object
-) -> tuple[Exit, bytes]:
+) -> tuple[ContainerExit, bytes]:
     """Run a container to its end, and return its log, too."""
     pod = pod_in(directory)
-    pod_id = await runtime.run_pod(pod)
-    container = Container(name="c", image=IMAGE, log_name="c.log", command=command, **fields)  # type: ignore[arg-type]
-    container_id = await runtime.run(pod_id, pod, container)
+    pod_id = await runtime.run_sandbox(pod)
+    container = ContainerConfig(name="c", image=IMAGE, log_name="c.log", command=command, **fields)  # type: ignore[arg-type]
+    container_id = await runtime.run_container(pod_id, pod, container)
     async with asyncio.timeout(WAIT_S_MAX):
         while (ended := await runtime.exit_of(container_id)) is None:  # noqa: ASYNC110 - no event
             await asyncio.sleep(0.01)
     log = LogFile(directory / "c.log")
     text = log.read()
     log.close()
-    await runtime.remove_pod(pod_id)
+    await runtime.remove_sandbox(pod_id)
     return ended, text
 
 
 async def test_output_exit_code_and_environment(runtime: ContainerRuntime, tmp_path: Path) -> None:
     script = "echo $NAME; printf 'no end'; exit 3"
     ended, log = await run(runtime, tmp_path, "sh", "-c", script, environment={"NAME": "Ann\nB"})
-    assert (ended, log) == (Exit(3, is_out_of_memory=False, message=""), b"Ann B\nno end")
+    assert (ended, log) == (ContainerExit(3, is_out_of_memory=False, message=""), b"Ann B\nno end")
 
 
 async def test_pods_with_large_annotations_are_listed(
@@ -68,8 +70,8 @@ async def test_pods_with_large_annotations_are_listed(
     """A list above gRPC's default of 4 MiB failed, so that an agent saw none of its pods."""
     pod = replace(pod_in(tmp_path), annotations={"a": "x" * 1_500_000})
     for number in range(3):
-        await runtime.run_pod(replace(pod, uid=str(number)))
-    assert len(await runtime.pods({})) == 3
+        await runtime.run_sandbox(replace(pod, uid=str(number)))
+    assert len(await runtime.list_sandboxes({})) == 3
 
 
 async def test_limits_and_protections(runtime: ContainerRuntime, tmp_path: Path) -> None:
@@ -97,28 +99,28 @@ async def test_images_are_pulled_or_refused(
 
 async def test_stopping_waits_for_the_grace(runtime: ContainerRuntime, tmp_path: Path) -> None:
     pod = pod_in(tmp_path)
-    pod_id = await runtime.run_pod(pod)
+    pod_id = await runtime.run_sandbox(pod)
     codes = []
     for name, command in (("polite", "trap 'exit 5' TERM"), ("deaf", "trap '' TERM")):
         script = f"{command}; echo ready; while :; do sleep 0.01; done"
-        container = Container(
+        container = ContainerConfig(
             name=name, image=IMAGE, log_name=f"{name}.log", command=("sh", "-c", script)
         )
-        container_id = await runtime.run(pod_id, pod, container)
+        container_id = await runtime.run_container(pod_id, pod, container)
         log = LogFile(tmp_path / container.log_name)
         async with asyncio.timeout(WAIT_S_MAX):
             while not log.read():  # noqa: ASYNC110 - as above
                 await asyncio.sleep(0.01)
         log.close()
-        await runtime.stop(container_id, 60.0 if name == "polite" else 1.0)
+        await runtime.stop_container(container_id, 60.0 if name == "polite" else 1.0)
         ended = await runtime.exit_of(container_id)
         assert ended is not None
         codes.append(ended.code)
     assert codes == [5, 137]
-    assert [one.id for one in await runtime.pods({"a": "b"})] == [pod_id]
-    await runtime.remove_pod(pod_id)
-    await runtime.remove_pod(pod_id)
-    assert not await runtime.pods({"a": "b"})
+    assert [one.id for one in await runtime.list_sandboxes({"a": "b"})] == [pod_id]
+    await runtime.remove_sandbox(pod_id)
+    await runtime.remove_sandbox(pod_id)
+    assert not await runtime.list_sandboxes({"a": "b"})
 
 
 async def test_an_absent_runtime_is_named(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from tests.support.containerd import IMAGE
 from tests.support.simulated_runtime import SimulatedRuntime
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.types import Container, Pod
+from decube.containers.types import ContainerConfig, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable
 
 if TYPE_CHECKING:
@@ -27,8 +27,8 @@ RUNTIMES = ("simulated",)
 async def runtime(containerd: Containerd) -> AsyncIterator[ContainerRuntime]:
     client = ContainerRuntime(containerd.socket)
     yield client
-    for pod in await client.pods({}):
-        await client.remove_pod(pod.id)
+    for pod in await client.list_sandboxes({}):
+        await client.remove_sandbox(pod.id)
     await client.close()
 
 
@@ -37,31 +37,31 @@ async def test_calls_fail_on_request(
 ) -> None:
     """The file counts from its last change."""
     assert isinstance(containerd, SimulatedRuntime)
-    pod = Pod(namespace="tests", name="one", uid="1", log_directory=tmp_path)
+    pod = SandboxConfig(namespace="tests", name="one", uid="1", log_directory=tmp_path)
     containerd.faults.write_text("RunPodSandbox: {message: no address is left, times: 1}")
     with pytest.raises(DecubeError, match="no address is left"):
-        await runtime.run_pod(pod)
-    pod_id = await runtime.run_pod(pod)
+        await runtime.run_sandbox(pod)
+    pod_id = await runtime.run_sandbox(pod)
     containerd.faults.write_text("StopPodSandbox: {code: UNAVAILABLE}")
     with pytest.raises(Unavailable, match="fails on request"):
-        await runtime.stop_pod(pod_id)
+        await runtime.stop_sandbox(pod_id)
     containerd.faults.unlink()
-    await runtime.stop_pod(pod_id)
+    await runtime.stop_sandbox(pod_id)
 
 
 async def test_the_end_of_a_container_is_reported(
     runtime: ContainerRuntime, tmp_path: Path
 ) -> None:
-    ends = runtime.ends()
+    ends = runtime.watch_exits()
     first = asyncio.ensure_future(anext(ends))
-    pod = Pod(namespace="tests", name="one", uid="1", log_directory=tmp_path)
-    pod_id = await runtime.run_pod(pod)
+    pod = SandboxConfig(namespace="tests", name="one", uid="1", log_directory=tmp_path)
+    pod_id = await runtime.run_sandbox(pod)
     attempt = 0
     while not first.done():  # it may follow only after the first container has ended
-        container = Container(
+        container = ContainerConfig(
             name="c", image=IMAGE, log_name="c.log", attempt=attempt, command=("true",)
         )
-        await runtime.run(pod_id, pod, container)
+        await runtime.run_container(pod_id, pod, container)
         attempt += 1
         await asyncio.wait((first,), timeout=1)
     assert first.result() == "1"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from decube.containers.managed_containerd import LOG_BYTES_MAX, OwnContainerd
+from decube.containers.managed_containerd import LOG_BYTES_MAX, ManagedContainerd
 from decube.kit.clock import ManualClock
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ async def test_its_output_is_cut(tmp_path: Path) -> None:
     output = tmp_path / "decube.log"
     output.write_bytes(b"x" * (LOG_BYTES_MAX + 1))
     clock = ManualClock()
-    keeping = asyncio.create_task(OwnContainerd(tmp_path / "no.sock").keep(clock))
+    keeping = asyncio.create_task(ManagedContainerd(tmp_path / "no.sock").keep(clock))
     await clock.advance(0)
     await clock.advance(10)
     assert output.stat().st_size == 0

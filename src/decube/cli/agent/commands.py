@@ -15,7 +15,7 @@ from decube.cli.orchestrator.access import own_kubeconfig
 from decube.cli.output import print_line, print_object
 from decube.cli.program_log import log_to_stderr
 from decube.cli.table import print_table
-from decube.containers.types import CONTAINERD
+from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
@@ -59,7 +59,7 @@ def agent(
         Path | None,
         Parameter(help="The cluster to join; by default the server on this machine."),
     ] = None,
-    containerd: Socket = CONTAINERD,
+    containerd: Socket = CONTAINERD_SOCKET,
     data_dir: DataDirectory = _DATA,
     log_dir: LogDirectory = _LOGS,
     cni_dir: NetworkDirectory = _NETWORK,
@@ -80,7 +80,7 @@ def agent(
     from decube.parts.orchestrator.agent.bootstrap import join, use_server
     from decube.parts.orchestrator.agent.health import heartbeat_s_of, reported_of
     from decube.parts.orchestrator.agent.node_status import own_address, own_name
-    from decube.parts.orchestrator.agent.options import Options
+    from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.process import run
 
     log_to_stderr()
@@ -95,7 +95,7 @@ def agent(
     if not (kubeconfig or file.exists()):
         file = own_kubeconfig(node)
     access = load_client_config(file)
-    options = Options(
+    options = AgentOptions(
         name=name,
         address=_ipv4(ip) if ip else own_address(access.destination),
         containerd=containerd,
@@ -137,7 +137,7 @@ def _address(text: str) -> tuple[str, int]:
 @app.command
 def reset(
     *,
-    containerd: Socket = CONTAINERD,
+    containerd: Socket = CONTAINERD_SOCKET,
     data_dir: DataDirectory = _DATA,
     log_dir: LogDirectory = _LOGS,
     cni_dir: NetworkDirectory = _NETWORK,
@@ -168,7 +168,7 @@ def reset(
 @app.command
 def check(
     *,
-    containerd: Socket = CONTAINERD,
+    containerd: Socket = CONTAINERD_SOCKET,
     output: Output = "table",
 ) -> int:
     """Show what this machine has and lacks to run pods.
@@ -206,7 +206,7 @@ def import_(
     name: Annotated[
         str, Parameter(help="The name of an image from a directory, such as localhost/web:1.")
     ] = "",
-    containerd: Socket = CONTAINERD,
+    containerd: Socket = CONTAINERD_SOCKET,
     output: Output = "table",
 ) -> None:
     """Add an image to this machine, without a registry.
@@ -220,7 +220,7 @@ def import_(
     """
     import_structlog()
     from decube.containers.image_import import add_archive, add_directory
-    from decube.containers.managed_containerd import OwnContainerd
+    from decube.containers.managed_containerd import ManagedContainerd
 
     if not path.exists():
         raise Invalid(f"there is no file or directory {path}", field="path")
@@ -229,7 +229,7 @@ def import_(
         raise Invalid(text, field="name")
 
     async def add() -> None:
-        await OwnContainerd(containerd).ensure()
+        await ManagedContainerd(containerd).ensure()
         if name:
             await add_directory(containerd, path, name)
         else:

@@ -51,9 +51,9 @@ def runtime(
         decube simulate runtime --socket /run/simulated.sock
         decube agent --containerd /run/simulated.sock
     """
-    from decube.containers.simulated.server import Options, serve
+    from decube.containers.simulated.server import SimulatedRuntimeOptions, serve
     from decube.kit.until_signal import run_until_signal
 
     log_to_stderr()
-    options = Options(socket=socket, images=images, faults=faults, cni=cni_dir)
+    options = SimulatedRuntimeOptions(socket=socket, images=images, faults=faults, cni=cni_dir)
     run_until_signal(serve(options, lambda: print_line(f"the runtime is ready at {socket}")))

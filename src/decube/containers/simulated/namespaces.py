@@ -37,7 +37,9 @@ class Namespaces:
             os.close(one)
 
 
-def create(kinds: frozenset[str], hostname: str, sysctls: Mapping[str, str]) -> Namespaces:
+def create_namespaces(
+    kinds: frozenset[str], hostname: str, sysctls: Mapping[str, str]
+) -> Namespaces:
     """Create namespaces. This thread is in them for a moment. Raises `OSError`."""
     own = {kind: os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY) for kind in kinds}
     opened: dict[str, int] = {}

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _PLUGINS: Final = ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni")
 
 
-class PodNetworks:
+class CniNetwork:
     """Calls the plugins of the first configuration in a directory, which can change."""
 
     def __init__(self, directory: Path, plugins: Sequence[str] = _PLUGINS) -> None:

@@ -16,7 +16,6 @@ import sys
 import termios
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from fcntl import F_DUPFD_CLOEXEC, fcntl
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
@@ -118,7 +117,9 @@ def _spawn(settings: bytes, files: Sequence[int], processes: str) -> int:
     try:
         os.write(memory, settings)
         os.lseek(memory, 0, os.SEEK_SET)
-        copies += [fcntl(one, F_DUPFD_CLOEXEC, _ABOVE_TARGETS) for one in (*files, memory)]
+        copies += [
+            fcntl.fcntl(one, fcntl.F_DUPFD_CLOEXEC, _ABOVE_TARGETS) for one in (*files, memory)
+        ]
         targets = (0, 1, 2, launcher.ERRORS, launcher.SETTINGS)
         actions = [
             (os.POSIX_SPAWN_DUP2, source, target)

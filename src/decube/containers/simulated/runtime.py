@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from decube.containers.simulated.containers import SimulatedContainer, SimulatedPod
 from decube.containers.simulated.images import ImageSettings
 from decube.containers.simulated.launch_spec import settings_of
-from decube.containers.simulated.namespaces import KINDS, create, socket_in
+from decube.containers.simulated.namespaces import KINDS, create_namespaces, socket_in
 from decube.containers.simulated.processes import CannotStart, Spawner, Streams
 from decube.containers.simulated.statuses import Events
 from decube.kit.errors import AlreadyExists, Internal, Invalid, NotFound, Unavailable
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.containers.simulated.images import Catalogue
-    from decube.containers.simulated.network import PodNetworks
+    from decube.containers.simulated.network import CniNetwork
     from decube.containers.simulated.processes import Process
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -41,7 +41,7 @@ class Machine:
     def __init__(
         self,
         catalogue: Catalogue,
-        networks: PodNetworks | None,
+        networks: CniNetwork | None,
         directory: Path,
         clock: Clock,
         ids: Ids,
@@ -76,7 +76,10 @@ class Machine:
         hostname = config.hostname
         try:
             pod.namespaces = await self._spawner.call(
-                create, frozenset(kinds & KINDS.keys()), hostname, dict(config.linux.sysctls)
+                create_namespaces,
+                frozenset(kinds & KINDS.keys()),
+                hostname,
+                dict(config.linux.sysctls),
             )
         except OSError as error:
             raise Internal(f"failed to create namespaces of a pod: {error}") from error

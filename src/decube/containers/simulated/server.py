@@ -12,7 +12,7 @@ import grpc
 
 from decube.containers.simulated.faults import Answering, Faults
 from decube.containers.simulated.images import Catalogue, ImageService
-from decube.containers.simulated.network import PodNetworks
+from decube.containers.simulated.network import CniNetwork
 from decube.containers.simulated.runtime import Machine
 from decube.containers.simulated.runtime_service import RuntimeService
 from decube.containers.simulated.streaming import StreamingServer
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Options:
+class SimulatedRuntimeOptions:
     """Without `cni`, pods have the network of the machine."""
 
     socket: Path
@@ -37,10 +37,10 @@ class Options:
     cni: Path | None = None
 
 
-async def serve(options: Options, ready: Callable[[], None]) -> None:
+async def serve(options: SimulatedRuntimeOptions, ready: Callable[[], None]) -> None:
     """Serve until cancelled, then remove all pods. Raises `DecubeError`."""
     catalogue, ids = Catalogue(options.images), RandomIds()
-    networks = None if options.cni is None else PodNetworks(options.cni)
+    networks = None if options.cni is None else CniNetwork(options.cni)
     with tempfile.TemporaryDirectory(prefix="decube-runtime-") as name:
         directory = Path(name)
         machine = Machine(catalogue, networks, directory, SystemClock(), ids)

@@ -8,7 +8,6 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.simulated.statuses import container_status, pod_status
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.tls import ClientTls
-from decube.containers.types import CONTAINERD
+from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.errors import Invalid
 from decube.parts.jobs.executor.guard.starting import Identity
 
@@ -66,7 +66,7 @@ class Options:
     capacity: int = CAPACITY_DEFAULT
     runtime: RuntimeName = "process"
     count: int = 1
-    containerd: Path = CONTAINERD
+    containerd: Path = CONTAINERD_SOCKET
     network: NetworkName = "pod"
     cluster: ClusterOptions = field(default_factory=ClusterOptions)
     user: str = ""
@@ -88,7 +88,7 @@ class Options:
         if self.user and self.runtime != "process":
             raise Invalid("--user is only for --runtime process", field="user")
         if self.runtime != "container":
-            for field_name, default in (("containerd", CONTAINERD), ("network", "pod")):
+            for field_name, default in (("containerd", CONTAINERD_SOCKET), ("network", "pod")):
                 if getattr(self, field_name) != default:
                     raise Invalid(
                         f"--{field_name} is only for --runtime container", field=field_name

@@ -15,10 +15,10 @@ import structlog
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import is_short, read_memory, used_bytes
 from decube.parts.orchestrator.agent.runtime.cri_config import (
-    CONTAINER,
-    NAME,
-    NAMESPACE,
-    UID,
+    CONTAINER_NAME_LABEL,
+    POD_NAME_LABEL,
+    POD_NAMESPACE_LABEL,
+    POD_UID_LABEL,
     log_directory,
 )
 from decube.parts.orchestrator.agent.runtime.plan import ENDED
@@ -27,7 +27,7 @@ from decube.parts.orchestrator.model.quantities import parse_quantity
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
-    from decube.containers.types import Use
+    from decube.containers.types import ContainerStats
     from decube.parts.orchestrator.agent.pods.context import Node
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -38,6 +38,7 @@ _CHECK_S: Final = 10.0
 _CRITICAL: Final = 2_000_000_000
 """Pods with this priority stay: the node does not work without them."""
 _TITLES: Final = {MEMORY: "memory", DISK: "ephemeral-storage", PIDS: "pids"}
+_LIMIT_CHECK_INTERVAL_S: Final = 30.0
 _log = structlog.get_logger("decube.agent")
 
 
@@ -82,8 +83,8 @@ async def evict_when_short(
 async def _evict(node: Node, shortage: str, pods: Iterable[Object]) -> None:
     """End the first pod that has to go."""
     used: dict[tuple[str, str], int] = {}
-    for use in await node.runtime.uses():
-        place = (use.labels.get(NAMESPACE, ""), use.labels.get(NAME, ""))
+    for use in await node.runtime.list_stats():
+        place = (use.labels.get(POD_NAMESPACE_LABEL, ""), use.labels.get(POD_NAME_LABEL, ""))
         used[place] = used.get(place, 0) + _amount(use, shortage)
     pods = list(pods)
     for one in pods if shortage == DISK else ():
@@ -131,7 +132,7 @@ def empty_directories(node: Node, pod: Object) -> dict[str, Path]:
     }
 
 
-def _amount(use: Use, shortage: str) -> int:
+def _amount(use: ContainerStats, shortage: str) -> int:
     """Return what a container uses. For processes only the priority counts, as for a kubelet."""
     return {MEMORY: use.memory_bytes, DISK: use.disk_bytes}.get(shortage, 0)
 
@@ -143,22 +144,13 @@ def _requested(pod: Object, resource: str) -> int:
     )
 
 
-# MERGED Ends pods that use more of the disk than their limits allow. The kernel does not limit that.
-# MERGED
-# MERGED A container uses its log and the files that it has written; a pod also its `emptyDir` volumes.
-
-_LIMIT_CHECK_INTERVAL_S: Final = 30.0
-
-_log = structlog.get_logger("decube.agent")
-
-
 async def evict_beyond_limits(node: Node, pods: Callable[[], Iterable[Object]]) -> None:
     """Measure the pods that have limits, until cancelled."""
     while True:
         await node.clock.sleep(_LIMIT_CHECK_INTERVAL_S)
         try:
             limited = [pod for pod in pods() if _is_limited(pod)]
-            uses = await node.runtime.uses() if limited else []
+            uses = await node.runtime.list_stats() if limited else []
             for pod in limited:
                 if text := await asyncio.to_thread(_measure, node, pod, uses):
                     await evict(node, pod, text)
@@ -173,12 +165,12 @@ def _is_limited(pod: Object) -> bool:
     return bool(_of_volumes(pod)) or any(_of_containers(pod).values())
 
 
-def _measure(node: Node, pod: Object, uses: Iterable[Use]) -> str:
+def _measure(node: Node, pod: Object, uses: Iterable[ContainerStats]) -> str:
     logs = log_directory(pod, node.facts.logs)
     containers = {name: used_bytes(logs / name) for name in _of_containers(pod)}
     for use in uses:
-        name = use.labels.get(CONTAINER, "")
-        if use.labels.get(UID) == pod["metadata"]["uid"] and name in containers:
+        name = use.labels.get(CONTAINER_NAME_LABEL, "")
+        if use.labels.get(POD_UID_LABEL) == pod["metadata"]["uid"] and name in containers:
             containers[name] += use.disk_bytes
     volumes = {name: used_bytes(place) for name, place in empty_directories(node, pod).items()}
     return excess(pod, containers, volumes)

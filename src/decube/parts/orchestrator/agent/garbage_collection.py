@@ -10,7 +10,7 @@ import structlog
 
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import missing_bytes
-from decube.parts.orchestrator.agent.runtime.cri_config import UID
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -51,8 +51,8 @@ class Cleaning:
         large = await asyncio.to_thread(_large_logs, self._logs)
         if not large:
             return
-        for run in await self._runtime.containers():
-            uid = run.labels.get(UID)
+        for run in await self._runtime.list_containers():
+            uid = run.labels.get(POD_UID_LABEL)
             if run.state != "running" or not uid:
                 continue
             for file in large:
@@ -73,8 +73,8 @@ class Cleaning:
         """
         images, now_s = await self._runtime.images.all(), self._clock.monotonic_s()
         known = {image.id for image in images} if is_urgent else set(self._used_s)
-        in_use = {run.image_id for run in await self._runtime.containers()}
-        if of_pods := await self._runtime.image_of_pods():
+        in_use = {run.image_id for run in await self._runtime.list_containers()}
+        if of_pods := await self._runtime.sandbox_image():
             in_use.add(of_pods.id)
         for image in images:
             if image.id in in_use or image.id not in self._used_s:

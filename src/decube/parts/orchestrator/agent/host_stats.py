@@ -53,9 +53,6 @@ def _limit(disk: os.statvfs_result, limit: tuple[float, int]) -> int:
     return min(round(share * disk.f_blocks * disk.f_frsize), bytes_max)
 
 
-# MERGED The memory of the machine.
-
-
 class Memory(NamedTuple):
     """How much there is, and how much programs can still get."""
 

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.agent.eviction import DISK, MEMORY, PIDS, shortag
 from decube.parts.orchestrator.agent.host_stats import read_memory
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.version import SERVED
+from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
     RENEW_INTERVAL_S,
@@ -46,6 +46,10 @@ _LOOK_S: Final = 0.5
 """The time between looks while the container runtime has a problem, such as no network yet."""
 _STATUS_S: Final = 300.0
 """An unchanged status is written again after this time."""
+_RESERVED: Final = 100 * 2**20
+"""The memory that pods cannot have."""
+_KI: Final = 1024
+PODS_MAX: Final = 110
 _log = structlog.get_logger("decube.agent")
 
 
@@ -184,7 +188,7 @@ class Registration:
     async def _runtime_problems(self) -> dict[str, str]:
         """Return why no pod can start now."""
         try:
-            return await self._runtime.problems()
+            return await self._runtime.failed_conditions()
         except DecubeError as error:
             return {"RuntimeReady": f"the container runtime does not answer: {error.message}"}
 
@@ -201,14 +205,6 @@ class Registration:
 
 def _without_times(condition: Object) -> Object:
     return {name: value for name, value in condition.items() if not name.endswith("Time")}
-
-
-# MERGED What an agent reports about its machine.
-
-_RESERVED: Final = 100 * 2**20
-"""The memory that pods cannot have."""
-_KI: Final = 1024
-PODS_MAX: Final = 110
 
 
 class Machine(NamedTuple):
@@ -293,8 +289,8 @@ class Machine(NamedTuple):
             "kernelVersion": platform.release(),
             "osImage": system.get("PRETTY_NAME", "Linux"),
             "containerRuntimeVersion": self.runtime,
-            "kubeletVersion": SERVED,
-            "kubeProxyVersion": SERVED,
+            "kubeletVersion": GIT_VERSION,
+            "kubeProxyVersion": GIT_VERSION,
             "operatingSystem": "linux",
             "architecture": _architecture(),
         }

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 
-class Options(msgspec.Struct, frozen=True, kw_only=True):
+class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     """How an agent runs. If it `has_joined`, the certificate in `kubeconfig` is its own.
 
     `heartbeats` is a server with Mube's interface that wants to know this node. `reported`

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_config import PLUGINS, can_raise_priority, version_in
-from decube.containers.managed_containerd import OwnContainerd
-from decube.containers.types import Pod
+from decube.containers.managed_containerd import ManagedContainerd
+from decube.containers.types import SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
 from decube.parts.orchestrator.agent.traffic.checking import check_traffic
 
@@ -27,6 +27,11 @@ if TYPE_CHECKING:
 _NEEDED_PLUGINS: Final = ("bridge", "host-local", "loopback", "portmap")
 _PROGRAMS: Final = (("ip", "iproute2"), ("nft", "nftables"), ("conntrack", "conntrack"))
 _SETTINGS: Final = "/etc/containerd/config.toml, and restart containerd"
+_LABELS: Final = {"decube.io/trial": "true"}
+_REASON_MAX: Final = 300
+_RESTART: Final = "of /etc/containerd/config.toml, and restart containerd"
+_NEEDED: Final = ("cpu", "memory", "pids")
+_TRIAL: Final = "decube-check"
 
 
 class Requirement(NamedTuple):
@@ -66,12 +71,12 @@ def _only_check() -> Iterator[None]:
 
 async def _check_runtime(socket: Path) -> tuple[Settings, list[Requirement]]:
     """Start a pod. A containerd that an agent would start runs only during this."""
-    own = OwnContainerd(socket)
+    own = ManagedContainerd(socket)
     runtime, is_started = ContainerRuntime(socket), False
     try:
         is_started = await own.ensure()
         version = await runtime.version()
-        settings = Settings(version, await runtime.settings())
+        settings = Settings(version, await runtime.config())
     except DecubeError as error:
         unknown = Settings("", {})
         return unknown, [_without_runtime(socket, error), *_of_the_machine(unknown)]
@@ -162,13 +167,6 @@ def _missing_plugins(places: Iterable[Path]) -> list[str]:
     return [name for name in _NEEDED_PLUGINS if not any((one / name).exists() for one in known)]
 
 
-# MERGED Starts a pod, to find out whether a machine can. It has no network and no container.
-
-_LABELS: Final = {"decube.io/trial": "true"}
-_REASON_MAX: Final = 300
-_RESTART: Final = "of /etc/containerd/config.toml, and restart containerd"
-
-
 class PodProblem(NamedTuple):
     """Why no pod can start, and what to do."""
 
@@ -207,7 +205,7 @@ _KNOWN: Final = (
 
 async def try_pod(runtime: ContainerRuntime) -> PodProblem | None:
     """Start and remove a pod. Return why this is impossible, None if it works."""
-    pod = Pod(
+    pod = SandboxConfig(
         namespace="decube-trial",
         name="trial",
         uid="trial",
@@ -217,15 +215,15 @@ async def try_pod(runtime: ContainerRuntime) -> PodProblem | None:
     )
     problem = ""
     try:
-        await runtime.run_pod(pod)
-        found = await runtime.pods(_LABELS)
+        await runtime.run_sandbox(pod)
+        found = await runtime.list_sandboxes(_LABELS)
         if not all(one.is_ready for one in found):
             problem = "the pod has stopped"
     except DecubeError as error:
         problem = error.message
     try:
-        for one in await runtime.pods(_LABELS):
-            await runtime.remove_pod(one.id)
+        for one in await runtime.list_sandboxes(_LABELS):
+            await runtime.remove_sandbox(one.id)
     except DecubeError as error:
         problem = problem or error.message
     return _meaning(problem) if problem else None
@@ -237,12 +235,6 @@ def _meaning(answer: str) -> PodProblem:
         if match := re.search(pattern, answer):
             return PodProblem(match.expand(found), remedy)
     return PodProblem(answer[-_REASON_MAX:], "read the log of the container runtime")
-
-
-# MERGED Finds out whether containers can have limits on a machine.
-
-_NEEDED: Final = ("cpu", "memory", "pids")
-_TRIAL: Final = "decube-check"
 
 
 class CgroupProblem(NamedTuple):

@@ -12,7 +12,7 @@ import structlog
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.containers.client import ContainerRuntime
-from decube.containers.managed_containerd import OwnContainerd
+from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.imports import import_dnspython
@@ -51,11 +51,11 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.options import Options
+    from decube.parts.orchestrator.agent.options import AgentOptions
 
     Work = Callable[[], Awaitable[None]]
 
-GARBAGE: Final = (5_000, 20, 20)
+GC_THRESHOLDS: Final = (5_000, 20, 20)
 """How many new objects there are between garbage collections."""
 _log = structlog.get_logger("decube.agent")
 
@@ -65,10 +65,10 @@ class _Task(NamedTuple):
     run: Work
 
 
-def run(access: ClientConfig, options: Options, ready: Callable[[], None]) -> int:
+def run(access: ClientConfig, options: AgentOptions, ready: Callable[[], None]) -> int:
     """Run the pods of this machine. Raises `DecubeError` if the start fails."""
     # Each decoded object has hundreds of parts, so the usual 700 would mean one for each object.
-    gc.set_threshold(*GARBAGE)
+    gc.set_threshold(*GC_THRESHOLDS)
     share_one_heap()
     import_dnspython()
     with reserved(options.data, "an agent"):
@@ -76,10 +76,10 @@ def run(access: ClientConfig, options: Options, ready: Callable[[], None]) -> in
     return 0
 
 
-async def _run(access: ClientConfig, options: Options, ready: Callable[[], None]) -> None:
+async def _run(access: ClientConfig, options: AgentOptions, ready: Callable[[], None]) -> None:
     servers, clock = Servers(access, options.data / "servers"), SystemClock()
     access = servers.access
-    containerd = OwnContainerd(options.containerd)
+    containerd = ManagedContainerd(options.containerd)
     await containerd.ensure()
     api, runtime = KubernetesClient(access), ContainerRuntime(options.containerd)
     version = (await runtime.version()).replace(" ", "://", 1)
@@ -151,7 +151,7 @@ def _own_node(api: KubernetesClient, name: str) -> SharedInformer:
 
 
 def _optional_work(
-    options: Options, about: dict[str, Any], containerd: OwnContainerd, clock: Clock
+    options: AgentOptions, about: dict[str, Any], containerd: ManagedContainerd, clock: Clock
 ) -> dict[str, Work]:
     """Return the tasks that only some agents have."""
     work: dict[str, Work] = {}
@@ -185,7 +185,7 @@ async def _run_together(work: Mapping[str, Work]) -> None:
             tasks.create_task(run_supervised(task), name=task.name)
 
 
-def _about(options: Options, version: str, access: ClientConfig) -> dict[str, Any]:
+def _about(options: AgentOptions, version: str, access: ClientConfig) -> dict[str, Any]:
     """Return what Mube's interface says about a node."""
     return {
         "node": options.name,

@@ -10,10 +10,10 @@ import shutil
 from typing import TYPE_CHECKING, NamedTuple
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.managed_containerd import OwnContainerd
+from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.network.removal import remove_network
-from decube.parts.orchestrator.agent.runtime.cri_config import UID, log_directory
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, log_directory
 from decube.parts.orchestrator.agent.volumes.manager import remove_volumes
 from decube.parts.orchestrator.service_proxy.programs import remove_rules
 
@@ -33,7 +33,7 @@ class Places(NamedTuple):
 async def reset(places: Places) -> None:
     """Remove pods, rules, routes and files, as much as possible. Raises `Unavailable`."""
     faults = []
-    containerd = OwnContainerd(places.containerd)
+    containerd = ManagedContainerd(places.containerd)
     # The runtime needs the configuration of the network to free addresses and ports.
     for work in (_remove_pods(places), remove_rules(), remove_network(places.cni)):
         try:
@@ -58,13 +58,13 @@ async def reset(places: Places) -> None:
 
 async def _remove_pods(places: Places) -> None:
     """Kill all containers of pods, and remove these with their logs. Raises `DecubeError`."""
-    await OwnContainerd(places.containerd).ensure()
+    await ManagedContainerd(places.containerd).ensure()
     runtime = ContainerRuntime(places.containerd)
     try:
-        for pod in await runtime.pods({}):
-            if UID not in pod.labels:
+        for pod in await runtime.list_sandboxes({}):
+            if POD_UID_LABEL not in pod.labels:
                 continue
-            await runtime.remove_pod(pod.id)
+            await runtime.remove_sandbox(pod.id)
             metadata = {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid}
             shutil.rmtree(log_directory({"metadata": metadata}, places.logs), ignore_errors=True)
     finally:

@@ -11,14 +11,18 @@ import structlog
 from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.agent.host_stats import read_memory
-from decube.parts.orchestrator.agent.runtime.cri_config import CONTAINER, NAME, NAMESPACE
+from decube.parts.orchestrator.agent.runtime.cri_config import (
+    CONTAINER_NAME_LABEL,
+    POD_NAME_LABEL,
+    POD_NAMESPACE_LABEL,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
-    from decube.containers.types import Use
+    from decube.containers.types import ContainerStats
     from decube.kit.clock import Clock
 
 _REPORTS: Final = Resource("metrics.decube.io/v1", "nodereports")
@@ -31,7 +35,7 @@ async def report_usage(
     api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
 ) -> None:
     """Report every 10 seconds. Ends if the API belongs to another control plane."""
-    before: dict[str, Use] = {}
+    before: dict[str, ContainerStats] = {}
     busy_ns, since_s = _busy_ns(), clock.monotonic_s()
     while True:
         await clock.sleep(_PERIOD_S)
@@ -44,7 +48,7 @@ async def report_usage(
         }
         busy_ns, since_s = now_ns, now_s
         try:
-            uses = await runtime.uses()
+            uses = await runtime.list_stats()
             pods = pods_of(uses, before)
             await api.call("POST", _REPORTS.path(), {"nodes": [{**node, "pods": pods}]})
         except NotFound:
@@ -55,19 +59,23 @@ async def report_usage(
             before = {use.id: use for use in uses}
 
 
-def pods_of(uses: Iterable[Use], before: dict[str, Use]) -> list[dict[str, Any]]:
+def pods_of(
+    uses: Iterable[ContainerStats], before: dict[str, ContainerStats]
+) -> list[dict[str, Any]]:
     """Return what pods have used since the last report. New containers come with the next one."""
     found: dict[tuple[str, str], list[dict[str, Any]]] = {}
     for use in uses:
         last = before.get(use.id)
-        if last is None or use.time_ns <= last.time_ns or NAME not in use.labels:
+        if last is None or use.time_ns <= last.time_ns or POD_NAME_LABEL not in use.labels:
             continue
         part = {
-            "name": use.labels[CONTAINER],
+            "name": use.labels[CONTAINER_NAME_LABEL],
             "cpuNanoCores": (use.cpu_ns - last.cpu_ns) * _NANO // (use.time_ns - last.time_ns),
             "memoryBytes": use.memory_bytes,
         }
-        found.setdefault((use.labels[NAMESPACE], use.labels[NAME]), []).append(part)
+        found.setdefault((use.labels[POD_NAMESPACE_LABEL], use.labels[POD_NAME_LABEL]), []).append(
+            part
+        )
     return [
         {"namespace": namespace, "name": name, "containers": containers}
         for (namespace, name), containers in found.items()

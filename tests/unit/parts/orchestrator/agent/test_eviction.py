@@ -9,7 +9,7 @@ from decube.parts.orchestrator.agent.host_stats import used_bytes
 from decube.parts.orchestrator.agent.runtime.plan import Stop, StopPod, plan
 from decube.parts.orchestrator.agent.runtime.state import Runs
 
-from .test_planning import HEALTHY, NOW_NS, run, sandbox
+from .runtime.test_plan import HEALTHY, NOW_NS, run, sandbox
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,8 +7,8 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.logs import LogChanges, LogFile
-from decube.containers.types import Container, Pod
+from decube.containers.logs import LogFile, LogWatcher
+from decube.containers.types import ContainerConfig, SandboxConfig
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
 
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.containers.logs import Changes
-    from decube.containers.types import Exit
+    from decube.containers.logs import LogWatch
+    from decube.containers.types import ContainerExit
     from decube.parts.jobs.executor.guard.messages import StartFields
 
 _OWNER: Final = "decube-executor"
@@ -39,13 +39,13 @@ class ContainerPods:
         self.uses_host_network = uses_host_network
         self.owner = owner
         self.runtime = ContainerRuntime(socket)
-        self.changes = LogChanges()
+        self.changes = LogWatcher()
         self._socket = socket
 
     async def open(self) -> None:
         """Check the runtime, and remove the pods of a killed guard."""
         try:
-            problems = await self.runtime.problems()
+            problems = await self.runtime.failed_conditions()
         except Unavailable as error:
             raise Unavailable(
                 f"containerd does not answer at {self._socket}: {error.message}",
@@ -66,8 +66,8 @@ class ContainerPods:
                 f"containerd has no network for containers: {problems['NetworkReady']}",
                 hint="add a CNI configuration to /etc/cni/net.d, or start with --network host",
             )
-        for pod in await self.runtime.pods({_OWNER: self.owner}):
-            await self.runtime.remove_pod(pod.id)
+        for pod in await self.runtime.list_sandboxes({_OWNER: self.owner}):
+            await self.runtime.remove_sandbox(pod.id)
 
     def create(self, fields: StartFields, directory: Path) -> ContainerPod:
         """Return the pod of an attempt, whose log is in the directory."""
@@ -89,8 +89,8 @@ class ContainerPod:
         self._directory = directory
         self._labels = {_OWNER: pods.owner, _ATTEMPT: fields["id"]}
         self._container_id = ""
-        self._exit: Exit | None = None
-        self._changes: Changes | None = None
+        self._exit: ContainerExit | None = None
+        self._changes: LogWatch | None = None
 
     async def prepare(self, note: Callable[[str], None]) -> None:
         """Pull the image if it is absent, or if its tag is `latest`."""
@@ -110,7 +110,7 @@ class ContainerPod:
     async def start(self) -> None:
         """Start the pod and its container."""
         fields = self._fields
-        pod = Pod(
+        pod = SandboxConfig(
             namespace="decube-jobs",
             name=fields["id"].replace(".", "-"),
             uid=fields["id"],
@@ -118,7 +118,7 @@ class ContainerPod:
             labels=self._labels,
             uses_host_network=self._pods.uses_host_network,
         )
-        container = Container(
+        container = ContainerConfig(
             name="job",
             image=fields["image"],
             log_name=_LOG,
@@ -130,8 +130,8 @@ class ContainerPod:
         # Before the container, which can end at once.
         self._changes = self._pods.changes.watch(self._directory)
         try:
-            pod_id = await self._runtime.run_pod(pod)
-            self._container_id = await self._runtime.run(pod_id, pod, container)
+            pod_id = await self._runtime.run_sandbox(pod)
+            self._container_id = await self._runtime.run_container(pod_id, pod, container)
         except DecubeError as error:
             raise Internal(f"cannot start the container: {error.message}") from error
 
@@ -174,15 +174,15 @@ class ContainerPod:
 
     async def stop(self, grace_s: float) -> None:
         """End the container."""
-        await self._runtime.stop(self._container_id, grace_s)
+        await self._runtime.stop_container(self._container_id, grace_s)
 
     async def remove(self) -> None:
         """Remove the pod and its log."""
         if self._changes is not None:
             self._pods.changes.forget(self._changes)
             self._changes = None
-        for pod in await self._runtime.pods(self._labels):
-            await self._runtime.remove_pod(pod.id)
+        for pod in await self._runtime.list_sandboxes(self._labels):
+            await self._runtime.remove_sandbox(pod.id)
         (self._directory / _LOG).unlink(missing_ok=True)
 
 

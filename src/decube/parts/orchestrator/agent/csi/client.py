@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.rpc import CALL_S_MAX, answer_of, connect
+from decube.containers.rpc import CALL_S_MAX, connect, response_of
 from decube.pb.csi import csi_pb2 as pb
 from decube.pb.csi.csi_pb2_grpc import NodeStub
 
@@ -31,34 +31,34 @@ class Driver:
 
     async def about_node(self, timeout_s: float = CALL_S_MAX) -> pb.NodeGetInfoResponse:
         """Return what the driver calls this node, and where that is."""
-        return await answer_of(self._node.NodeGetInfo(pb.NodeGetInfoRequest(), timeout=timeout_s))
+        return await response_of(self._node.NodeGetInfo(pb.NodeGetInfoRequest(), timeout=timeout_s))
 
     async def abilities(self) -> frozenset[int]:
         """Return what the driver can do besides mounting volumes."""
         if self._abilities is None:
             request = pb.NodeGetCapabilitiesRequest()
-            answer = await answer_of(self._node.NodeGetCapabilities(request, timeout=CALL_S_MAX))
+            answer = await response_of(self._node.NodeGetCapabilities(request, timeout=CALL_S_MAX))
             self._abilities = frozenset(one.rpc.type for one in answer.capabilities)
         return self._abilities
 
     async def stage(self, request: pb.NodeStageVolumeRequest) -> None:
         """Make a volume ready for the pods of this node."""
-        await answer_of(self._node.NodeStageVolume(request, timeout=CALL_S_MAX))
+        await response_of(self._node.NodeStageVolume(request, timeout=CALL_S_MAX))
 
     async def unstage(self, volume: str, place: Path) -> None:
         """Undo `stage`."""
         request = pb.NodeUnstageVolumeRequest(volume_id=volume, staging_target_path=str(place))
-        await answer_of(self._node.NodeUnstageVolume(request, timeout=CALL_S_MAX))
+        await response_of(self._node.NodeUnstageVolume(request, timeout=CALL_S_MAX))
 
     async def publish(self, request: pb.NodePublishVolumeRequest) -> None:
         """Mount a volume for one pod."""
-        await answer_of(self._node.NodePublishVolume(request, timeout=CALL_S_MAX))
+        await response_of(self._node.NodePublishVolume(request, timeout=CALL_S_MAX))
 
     async def expand(self, request: pb.NodeExpandVolumeRequest) -> None:
         """Let a mounted volume use all of its storage."""
-        await answer_of(self._node.NodeExpandVolume(request, timeout=CALL_S_MAX))
+        await response_of(self._node.NodeExpandVolume(request, timeout=CALL_S_MAX))
 
     async def unpublish(self, volume: str, place: Path) -> None:
         """Undo `publish`."""
         request = pb.NodeUnpublishVolumeRequest(volume_id=volume, target_path=str(place))
-        await answer_of(self._node.NodeUnpublishVolume(request, timeout=CALL_S_MAX))
+        await response_of(self._node.NodeUnpublishVolume(request, timeout=CALL_S_MAX))

@@ -39,16 +39,17 @@ from decube.pb.csi import csi_pb2 as pb
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.csi.client import Driver
     from decube.parts.orchestrator.agent.csi.paths import Record
     from decube.parts.orchestrator.agent.csi.volume_spec import Use
-    from decube.parts.orchestrator.agent.options import Options
+    from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.references import Claimed, References
     from decube.parts.orchestrator.model.metadata import Object
 
 _REPORT_S: Final = 10.0
+_TOKENS: Final = "csi.storage.k8s.io/serviceAccount.tokens"
 _log = structlog.get_logger("decube.agent")
 
 
@@ -267,11 +268,6 @@ async def _give_to_group(place: Path, group: int, *, is_checked: bool) -> None:
         raise Internal(text) from error
 
 
-# MERGED What a driver gets besides the volume: the values of Secrets, and tokens of the pod.
-
-_TOKENS: Final = "csi.storage.k8s.io/serviceAccount.tokens"
-
-
 class Credentials:
     """Reads them when they are needed. All methods raise `DecubeError`."""
 
@@ -296,16 +292,11 @@ class Credentials:
         return ({}, given) if takes_tokens_as_secrets(driver) else (given, {})
 
 
-# MERGED Puts together what an agent needs for CSI drivers.
-
-_log = structlog.get_logger("decube.agent")
-
-
 class Csi:
     """The drivers of a node, and their volumes."""
 
     def __init__(
-        self, api: Kubernetes, references: References, options: Options, clock: Clock
+        self, api: KubernetesClient, references: References, options: AgentOptions, clock: Clock
     ) -> None:
         places, objects = Places(options.kubelet), NodeObjects(api, options.name)
         places.create()

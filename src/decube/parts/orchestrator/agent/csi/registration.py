@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import structlog
 
-from decube.client.kubernetes.objects import Resource
-from decube.containers.rpc import answer_of, connect
+from decube.containers.rpc import connect, response_of
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.agent.csi.client import Driver
+from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES
 from decube.pb.csi import registration_pb2 as pb
 from decube.pb.csi.registration_pb2_grpc import RegistrationStub
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
 
-    from decube.client.kubernetes.objects import Kubernetes
+    from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import Object
     from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
@@ -30,6 +30,9 @@ if TYPE_CHECKING:
 _LOOK_S: Final = 1.0
 _ANSWER_S_MAX: Final = 10.0
 """One silent program must not keep the others waiting."""
+
+
+_COUNT_MAX: Final = 2**31 - 1
 _log = structlog.get_logger("decube.agent")
 
 
@@ -120,10 +123,10 @@ async def _register(socket: Path) -> _Registered | None:
 
     async def confirm(error: str = "") -> None:
         status = pb.RegistrationStatus(plugin_registered=not error, error=error)
-        await answer_of(registration.NotifyRegistrationStatus(status, timeout=_ANSWER_S_MAX))
+        await response_of(registration.NotifyRegistrationStatus(status, timeout=_ANSWER_S_MAX))
 
     try:
-        plugin = await answer_of(registration.GetInfo(pb.InfoRequest(), timeout=_ANSWER_S_MAX))
+        plugin = await response_of(registration.GetInfo(pb.InfoRequest(), timeout=_ANSWER_S_MAX))
         if plugin.type != "CSIPlugin":
             return None
         if not any(one.lstrip("v").startswith("1.") for one in plugin.supported_versions):
@@ -144,20 +147,10 @@ async def _register(socket: Path) -> _Registered | None:
         await channel.close()
 
 
-# MERGED Writes what others need to know about CSI on this node: its CSINode, and parts of its Node.
-# MERGED
-# MERGED External programs find there what a driver calls this node. The topology of a driver becomes labels
-# MERGED of the node, and the mounted volumes are listed in its status, so that none is detached too early.
-
-_NODES: Final = Resource("v1", "nodes")
-_CSI_NODES: Final = Resource("storage.k8s.io/v1", "csinodes")
-_COUNT_MAX: Final = 2**31 - 1
-
-
 class NodeObjects:
     """The objects of one node. What has not changed is not written again."""
 
-    def __init__(self, api: Kubernetes, name: str) -> None:
+    def __init__(self, api: KubernetesClient, name: str) -> None:
         self._api = api
         self._name = name
         self._drivers: list[Object] | None = None
@@ -168,7 +161,7 @@ class NodeObjects:
         drivers = [_driver(name, about) for name, about in sorted(nodes.items())]
         if drivers == self._drivers:
             return
-        node = await self._api.call("GET", _NODES.path(name=self._name))
+        node = await self._api.call("GET", NODES.path(name=self._name))
         labels = {
             name: value
             for about in nodes.values()
@@ -176,12 +169,12 @@ class NodeObjects:
         }
         if not labels.items() <= node["metadata"].get("labels", {}).items():
             change = {"metadata": {"labels": labels}}
-            await self._api.merge(_NODES.path(name=self._name), change)
+            await self._api.patch(NODES, "", self._name, change)
         await self._write_csi_node(node, drivers)
         self._drivers = drivers
 
     async def _write_csi_node(self, node: Object, drivers: list[Object]) -> None:
-        path = _CSI_NODES.path(name=self._name)
+        path = CSI_NODES.path(name=self._name)
         try:
             found = await self._api.call("GET", path)
         except NotFound:
@@ -194,16 +187,15 @@ class NodeObjects:
         if found is None:
             metadata = {"name": self._name, "ownerReferences": [owner]}
             item = {"metadata": metadata, "spec": {"drivers": drivers}}
-            await self._api.call("POST", _CSI_NODES.path(), item)
+            await self._api.call("POST", CSI_NODES.path(), item)
         elif (found["spec"].get("drivers") or []) != drivers:
             await self._api.call("PUT", path, {**found, "spec": {"drivers": drivers}})
 
     async def write_in_use(self, volumes: list[str]) -> None:
         """Write which attached volumes are mounted. Raises `DecubeError`."""
         if volumes != self._in_use:
-            path = _NODES.path(name=self._name, subresource="status")
             change = {"status": {"volumesInUse": volumes or None}}
-            await self._api.merge(path, change)
+            await self._api.patch(NODES, "", self._name, change, "status")
             self._in_use = volumes
 
 

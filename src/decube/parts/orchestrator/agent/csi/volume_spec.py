@@ -33,6 +33,7 @@ _EXACT_MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {
 }
 """For drivers that distinguish one pod from several on one node."""
 _TOKEN_S: Final = 3600
+_WAITS_FOR_NODE: Final = ("NodeResizePending", "NodeResizeInProgress")
 
 
 class Use(NamedTuple):
@@ -162,14 +163,6 @@ def _spec(driver: Object | None) -> dict[str, Any]:
 
 def _place(reference: Mapping[str, str] | None) -> tuple[str, str] | None:
     return None if reference is None else (reference.get("namespace", ""), reference["name"])
-
-
-# MERGED When a mounted volume has to grow on its node.
-# MERGED
-# MERGED A program of the driver enlarges the storage, notes the new size in the persistent volume, and says
-# MERGED in the claim that the node has to do the rest, such as growing the file system.
-
-_WAITS_FOR_NODE: Final = ("NodeResizePending", "NodeResizeInProgress")
 
 
 def size_to_reach(claimed: Claimed) -> str:

@@ -18,7 +18,7 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.network.policy_plan import LocalPod, plan_chains, read_policy
 from decube.parts.orchestrator.agent.network.policy_rules import PolicyRules
-from decube.parts.orchestrator.agent.runtime.cri_config import UID
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES
 from decube.parts.orchestrator.node_state.problems import POLICY_DEGRADED, Problem
 from decube.parts.orchestrator.policies.types import Changes
@@ -132,9 +132,9 @@ class Policies:
         delays = Backoff(_RETRIES, clock=self._clock)
         while True:
             try:
-                for pod in await self._runtime.pods({}):
-                    addresses = await self._runtime.addresses_of(pod.id) if pod.is_ready else []
-                    if addresses and UID in pod.labels:
+                for pod in await self._runtime.list_sandboxes({}):
+                    addresses = await self._runtime.sandbox_ips(pod.id) if pod.is_ready else []
+                    if addresses and POD_UID_LABEL in pod.labels:
                         found = LocalPod(pod.namespace, pod.labels, addresses[0])
                         self._pods.setdefault(pod.uid, found)
             except DecubeError as error:

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from decube.client.places import Places
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policies import Policies
-    from decube.parts.orchestrator.agent.options import Options
+    from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.node_state.problems import NodeProblems
     from decube.parts.orchestrator.node_state.services import ServiceInformers
 
@@ -70,7 +70,7 @@ class Network:
     """The network of one node."""
 
     def __init__(
-        self, api: KubernetesClient, options: Options, problems: NodeProblems, clock: Clock
+        self, api: KubernetesClient, options: AgentOptions, problems: NodeProblems, clock: Clock
     ) -> None:
         self._api = api
         self._options = options

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     MESSAGE_POLICY,
-    NAME,
-    NAMESPACE,
-    UID,
+    POD_NAME_LABEL,
+    POD_NAMESPACE_LABEL,
+    POD_UID_LABEL,
     log_directory,
 )
 from decube.parts.orchestrator.agent.runtime.log_tail import last_words
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
-    from decube.containers.types import ContainerState
+    from decube.containers.types import ContainerInstance
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policies import Policies
     from decube.parts.orchestrator.agent.references import References
@@ -91,7 +91,7 @@ class Node:
         self._api = api
         self.clock = clock
         # How containers ended does not change any more.
-        self._ended: dict[str, ContainerState] = {}
+        self._ended: dict[str, ContainerInstance] = {}
 
     def _wake(self, uid: str) -> None:
         self.changed(uid)
@@ -106,19 +106,19 @@ class Node:
 
     async def runs_of(self, uid: str) -> Runs:
         """Return what the runtime has of a pod."""
-        labels = {UID: uid}
+        labels = {POD_UID_LABEL: uid}
         pods, found = await asyncio.gather(
-            self.runtime.pods(labels), self.runtime.containers(labels)
+            self.runtime.list_sandboxes(labels), self.runtime.list_containers(labels)
         )
         complete = await asyncio.gather(*(self._complete(uid, run) for run in found))
         return Runs(pods, complete)
 
-    async def _complete(self, uid: str, run: ContainerState) -> ContainerState:
+    async def _complete(self, uid: str, run: ContainerInstance) -> ContainerInstance:
         """Return a run with its times, and how it ended."""
         if run.id in self._ended:
             return self._ended[run.id]
         try:
-            complete = await self.runtime.complete(run)
+            complete = await self.runtime.with_status(run)
         except NotFound:
             return run
         if complete.state == "exited":
@@ -128,13 +128,17 @@ class Node:
             self._ended[run.id] = complete
         return complete
 
-    def _message_of(self, uid: str, run: ContainerState) -> str:
+    def _message_of(self, uid: str, run: ContainerInstance) -> str:
         """Return what a container that has ended says about it."""
         message = self.volumes.message_of(uid, run.name) or run.message
         is_mute = run.exit_code and not message
         if not is_mute or run.annotations.get(MESSAGE_POLICY) != "FallbackToLogsOnError":
             return message
-        metadata = {"namespace": run.labels[NAMESPACE], "name": run.labels[NAME], "uid": uid}
+        metadata = {
+            "namespace": run.labels[POD_NAMESPACE_LABEL],
+            "name": run.labels[POD_NAME_LABEL],
+            "uid": uid,
+        }
         directory = log_directory({"metadata": metadata}, self.facts.logs)
         return last_words(directory / run.name / f"{run.attempt}.log")
 

@@ -6,22 +6,21 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 import structlog
-from decube.parts.orchestrator.agent.pods.static_pods import mirrored
-from decube.parts.orchestrator.agent.pods.worker import PodWorker
-from decube.parts.orchestrator.agent.runtime.cri_config import UID
 
 from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError, Unimplemented
+from decube.parts.orchestrator.agent.pods.static_pods import mirrored
+from decube.parts.orchestrator.agent.pods.worker import PodWorker
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.pods import is_record
 
 if TYPE_CHECKING:
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.containers.types import ContainerInstance, Sandbox
     from decube.parts.orchestrator.agent.pods.admission import Admission, Refusal
     from decube.parts.orchestrator.agent.pods.context import Node
-
-    from decube.client.kubernetes.client import KubernetesClient
-    from decube.containers.types import ContainerState, PodState
     from decube.parts.orchestrator.model.metadata import Object
 
 _LOOK_S: Final = 1.0
@@ -135,7 +134,7 @@ class Pods:
         """Notice at once when a container ends, if the runtime reports it."""
         while True:
             try:
-                async for uid in self._node.runtime.ends():
+                async for uid in self._node.runtime.watch_exits():
                     self._wake(uid)
             except Unimplemented:  # containerd 1.6
                 return
@@ -148,8 +147,8 @@ class Pods:
         seen: _States = {}
         while True:
             try:
-                pods = await self._node.runtime.pods({})
-                containers = await self._node.runtime.containers()
+                pods = await self._node.runtime.list_sandboxes({})
+                containers = await self._node.runtime.list_containers()
             except DecubeError as error:
                 _log.warning("the container runtime does not answer", error=error.message)
                 await asyncio.sleep(_LOOK_S)
@@ -183,10 +182,10 @@ class Pods:
         self._begin(uid, PodWorker(self._node, pod, self._refusal_of, is_gone=True))
 
 
-def _states(pods: list[PodState], containers: list[ContainerState]) -> _States:
+def _states(pods: list[Sandbox], containers: list[ContainerInstance]) -> _States:
     """Return what the runtime has of each pod. Pods of other programs are left out."""
     found: _States = {}
-    uids = {pod.id: pod.uid for pod in pods if UID in pod.labels}
+    uids = {pod.id: pod.uid for pod in pods if POD_UID_LABEL in pod.labels}
     for pod in pods:
         if pod.id in uids:
             found.setdefault(pod.uid, set()).add((pod.id, pod.is_ready))

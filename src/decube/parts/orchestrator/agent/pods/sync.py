@@ -21,7 +21,7 @@ from decube.parts.orchestrator.agent.runtime.plan import ENDED, Start, StartPod,
 from decube.parts.orchestrator.agent.runtime.state import stop_order
 
 if TYPE_CHECKING:
-    from decube.containers.types import ContainerState, Pod, PodState
+    from decube.containers.types import ContainerInstance, Sandbox, SandboxConfig
     from decube.parts.orchestrator.agent.pods.context import Node
     from decube.parts.orchestrator.agent.runtime.plan import Step
     from decube.parts.orchestrator.agent.runtime.state import Runs
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
 
 _RETRY_S = 2.0
+_AFTER_HOOK_S: Final = 2.0
+"""A container gets this time to stop even if its hook has used up the grace period."""
 
 
 class Blocked(Exception):
@@ -66,24 +68,26 @@ class Starter:
         else:
             # Others can then have the volumes of a pod that has ended.
             await node.volumes.csi.unmount(pod["metadata"]["uid"])
-            await node.runtime.stop_pod(step.pod_id)
+            await node.runtime.stop_sandbox(step.pod_id)
 
     async def _start_pod(self, pod: Object, attempt: int, runs: Runs) -> None:
         """Start the pod itself, after its former attempts have given their addresses back."""
         node, used = self._node, {run.pod_id for run in runs.containers}
         for old in runs.pods:
-            await (node.runtime.stop_pod if old.id in used else node.runtime.remove_pod)(old.id)
+            await (node.runtime.stop_sandbox if old.id in used else node.runtime.remove_sandbox)(
+                old.id
+            )
         await self._prepare(pod)
         try:
             wanted = await self._pod_of(pod, attempt)
             wanted.log_directory.mkdir(parents=True, exist_ok=True)
-            await node.runtime.run_pod(wanted)
+            await node.runtime.run_sandbox(wanted)
         except DecubeError as error:
             text = f"Failed to create pod sandbox: {error.message}"
             node.events.record(pod, "FailedCreatePodSandBox", text, is_warning=True)
             raise
 
-    async def _pod_of(self, pod: Object, attempt: int) -> Pod:
+    async def _pod_of(self, pod: Object, attempt: int) -> SandboxConfig:
         if self._handler is None:
             self._handler = await self._node.references.handler_of(pod)
         return pod_of(pod, attempt, self._node.facts, self._handler)
@@ -99,7 +103,7 @@ class Starter:
             raise Blocked(name, ("ContainerCreating", error.message), _RETRY_S) from error
         self._waits.pop(name, None)
 
-    async def _start(self, pod: Object, step: Start, runs: Runs, running: PodState) -> None:
+    async def _start(self, pod: Object, step: Start, runs: Runs, running: Sandbox) -> None:
         """Start a container with its image, variables and files."""
         node, container, name = self._node, step.container, step.container["name"]
         await asyncio.gather(node.images.ensure(pod, container), node.protect(pod))
@@ -113,9 +117,9 @@ class Starter:
         wanted = container_of(pod, container, step.after, materials, node.facts.memory_bytes)
         (wanted_pod.log_directory / name).mkdir(parents=True, exist_ok=True)
         try:
-            started = await node.runtime.create(running.id, wanted_pod, wanted)
+            started = await node.runtime.create_container(running.id, wanted_pod, wanted)
             node.events.record(pod, "Created", f"Container created: {name}", container=name)
-            await node.runtime.start(started)
+            await node.runtime.start_container(started)
         except DecubeError as error:
             node.events.record(pod, "Failed", f"Error: {error.message}", container=name)
             reason = ("RunContainerError", error.message)
@@ -123,7 +127,7 @@ class Starter:
         node.events.record(pod, "Started", f"Container started: {name}", container=name)
         self._waits.pop(name, None)
         if not await node.hooks.after_start(pod, container, started):
-            await node.runtime.stop(started, whole_grace_s(pod))
+            await node.runtime.stop_container(started, whole_grace_s(pod))
         if step.after is not None:
             await self._remove_old(pod, name, started)
 
@@ -163,7 +167,7 @@ class Starter:
         )
         logs = log_directory(pod, self._node.facts.logs) / name
         for run in old[:-1]:
-            await self._node.runtime.remove(run.id)
+            await self._node.runtime.remove_container(run.id)
             for file in logs.glob(f"{run.attempt}.log*"):
                 file.unlink(missing_ok=True)
 
@@ -179,13 +183,6 @@ def _observed(container: Object, runs: Runs) -> str:
     if run is None or run.state != "running":
         raise NotConfigured(f"the target container {name} does not run")
     return run.id
-
-
-# MERGED Stops a deleted pod in order, and removes what is left of it.
-
-
-_AFTER_HOOK_S: Final = 2.0
-"""A container gets this time to stop even if its hook has used up the grace period."""
 
 
 class Report(Protocol):
@@ -204,7 +201,7 @@ async def end(node: Node, pod: Object, runs: Runs, report: Report | None) -> Non
     loop = asyncio.get_running_loop()
     ends_s = loop.time() + grace_s(pod)
 
-    async def stop(run: ContainerState) -> None:
+    async def stop(run: ContainerInstance) -> None:
         node.events.record(pod, "Killing", f"Stopping container {run.name}", container=run.name)
         await stop_container(node, pod, run, ends_s - loop.time())
 
@@ -213,7 +210,7 @@ async def end(node: Node, pod: Object, runs: Runs, report: Report | None) -> Non
     for run in sidecars:
         await stop(run)
     for one in runs.pods:
-        await node.runtime.stop_pod(one.id)
+        await node.runtime.stop_sandbox(one.id)
     if report is not None:
         runs = await node.runs_of(pod["metadata"]["uid"])
         await report(runs)
@@ -222,13 +219,13 @@ async def end(node: Node, pod: Object, runs: Runs, report: Report | None) -> Non
     if report is not None:
         await report(runs, is_last=True)
     for one in runs.pods:
-        await node.runtime.remove_pod(one.id)
+        await node.runtime.remove_sandbox(one.id)
     await node.forget(pod)
     if report is not None:
         await node.delete(pod)
 
 
-async def stop_container(node: Node, pod: Object, run: ContainerState, left_s: float) -> None:
+async def stop_container(node: Node, pod: Object, run: ContainerInstance, left_s: float) -> None:
     """Run the hook `preStop` of a container, and stop it within the rest of its time."""
     loop, spec = asyncio.get_running_loop(), pod["spec"]
     ends_s, least_s = loop.time() + left_s, 0.0
@@ -237,7 +234,7 @@ async def stop_container(node: Node, pod: Object, run: ContainerState, left_s: f
         if container["name"] == run.name and has_hook and left_s > 0:
             await node.hooks.before_stop(pod, container, run, left_s)
             least_s = _AFTER_HOOK_S
-    await node.runtime.stop(run.id, max(least_s, ends_s - loop.time()))
+    await node.runtime.stop_container(run.id, max(least_s, ends_s - loop.time()))
 
 
 def active_s_left(pod: Object, now: datetime) -> float | None:

@@ -9,7 +9,6 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 import structlog
-from decube.parts.orchestrator.agent.pods.admission import is_scheduled
 from decube.parts.orchestrator.agent.pods.sync import Blocked, Starter, active_s_left, end, grace_s
 from decube.parts.orchestrator.agent.runtime.plan import ENDED, is_lost, plan
 from decube.parts.orchestrator.agent.runtime.status import Seen, crash_loop, status_of
@@ -226,7 +225,7 @@ class PodWorker:
         """Return the addresses of the running pod, or else the last ones."""
         running = runs.pod
         if running is not None and running.id not in self._addresses:
-            self._addresses = {running.id: await self._node.runtime.addresses_of(running.id)}
+            self._addresses = {running.id: await self._node.runtime.sandbox_ips(running.id)}
         return next(iter(self._addresses.values()), [])
 
     async def _report(self, runs: Runs, *, is_last: bool = False) -> None:

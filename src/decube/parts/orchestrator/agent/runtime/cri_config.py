@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.containers.types import Container, Pod, Port, Security
+from decube.containers.types import ContainerConfig, PortMapping, SandboxConfig, SecurityOptions
 from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.runtime.dns import hostname_of, names_of
 from decube.parts.orchestrator.agent.runtime.state import FAILURES, IMAGE, failures_of
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
 
-    from decube.containers.types import ContainerState, Mount
+    from decube.containers.types import ContainerInstance, Mount
     from decube.parts.orchestrator.model.metadata import Object
 
-NAME: Final = "io.kubernetes.pod.name"
-NAMESPACE: Final = "io.kubernetes.pod.namespace"
-UID: Final = "io.kubernetes.pod.uid"
-CONTAINER: Final = "io.kubernetes.container.name"
+POD_NAME_LABEL: Final = "io.kubernetes.pod.name"
+POD_NAMESPACE_LABEL: Final = "io.kubernetes.pod.namespace"
+POD_UID_LABEL: Final = "io.kubernetes.pod.uid"
+CONTAINER_NAME_LABEL: Final = "io.kubernetes.container.name"
 """The labels by which other tools, such as crictl, know pods and containers."""
 _SHARES_MIN, _SHARES_MAX = 2, 262_144
 _BEST_EFFORT, _GUARANTEED = 1000, -997
@@ -42,13 +42,13 @@ class Facts(NamedTuple):
     domain: str = "cluster.local"
 
 
-def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> Pod:
+def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> SandboxConfig:
     """Return the pod without its containers. `handler` is that of its RuntimeClass."""
     metadata, spec = pod["metadata"], pod["spec"]
     security = spec.get("securityContext", {})
     containers = [*spec.get("initContainers", ()), *spec["containers"]]
     is_privileged = any(one.get("securityContext", {}).get("privileged") for one in containers)
-    return Pod(
+    return SandboxConfig(
         namespace=metadata["namespace"],
         name=metadata["name"],
         uid=metadata["uid"],
@@ -57,9 +57,9 @@ def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> Pod:
         hostname=hostname_of(pod, facts.domain),
         labels={
             **metadata.get("labels", {}),
-            NAME: metadata["name"],
-            NAMESPACE: metadata["namespace"],
-            UID: metadata["uid"],
+            POD_NAME_LABEL: metadata["name"],
+            POD_NAMESPACE_LABEL: metadata["namespace"],
+            POD_UID_LABEL: metadata["uid"],
         },
         annotations=metadata.get("annotations", {}),
         names=names_of(pod, facts.dns, facts.domain),
@@ -72,7 +72,7 @@ def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> Pod:
         uses_host_ipc=bool(spec.get("hostIPC")),
         shares_processes=bool(spec.get("shareProcessNamespace")),
         sysctls={one["name"]: one["value"] for one in security.get("sysctls", ())},
-        security=Security(
+        security=SecurityOptions(
             is_privileged=is_privileged,
             user=security.get("runAsUser"),
             group=security.get("runAsGroup"),
@@ -98,10 +98,10 @@ class Materials(NamedTuple):
 def container_of(
     pod: Object,
     container: Object,
-    after: ContainerState | None,
+    after: ContainerInstance | None,
     materials: Materials,
     memory_bytes: int,
-) -> Container:
+) -> ContainerConfig:
     """Return a container, which starts after another run if there was one."""
     environment = materials.environment
     name, attempt = container["name"], 0 if after is None else after.attempt + 1
@@ -109,7 +109,7 @@ def container_of(
     shares = _amount(requests or limits, "cpu").milli * 1024 // 1000
     has_ended = after is not None and after.state == "exited"
     failures = failures_of(after) if after is not None and has_ended else 0
-    return Container(
+    return ContainerConfig(
         name=name,
         attempt=attempt,
         image=container["image"],
@@ -120,10 +120,10 @@ def container_of(
         environment=environment,
         mounts=materials.mounts,
         labels={
-            CONTAINER: name,
-            NAME: pod["metadata"]["name"],
-            NAMESPACE: pod["metadata"]["namespace"],
-            UID: pod["metadata"]["uid"],
+            CONTAINER_NAME_LABEL: name,
+            POD_NAME_LABEL: pod["metadata"]["name"],
+            POD_NAMESPACE_LABEL: pod["metadata"]["namespace"],
+            POD_UID_LABEL: pod["metadata"]["uid"],
         },
         annotations={
             FAILURES: str(failures),
@@ -148,7 +148,7 @@ def limits_of(pod: Object, container: Object) -> dict[str, str]:
     return {**shared, **container.get("resources", {}).get("limits", {})}
 
 
-def security_of(pod: Object, container: Object, image_user: str) -> Security:
+def security_of(pod: Object, container: Object, image_user: str) -> SecurityOptions:
     """Return what a container may do: its own settings count before those of the pod."""
     shared = pod["spec"].get("securityContext", {})
     own = container.get("securityContext", {})
@@ -162,7 +162,7 @@ def security_of(pod: Object, container: Object, image_user: str) -> Security:
             user_name = image_user
         else:
             user = int(image_user or 0)
-    return Security(
+    return SecurityOptions(
         is_privileged=is_privileged,
         may_gain_privileges=bool(may_gain) or is_privileged,
         user=user,
@@ -185,9 +185,9 @@ def log_directory(pod: Object, logs: Path) -> Path:
     return logs / f"{metadata['namespace']}_{metadata['name']}_{metadata['uid']}"
 
 
-def _ports(containers: list[Object]) -> list[Port]:
+def _ports(containers: list[Object]) -> list[PortMapping]:
     return [
-        Port(
+        PortMapping(
             container_port=port["containerPort"],
             host_port=port["hostPort"],
             protocol=port.get("protocol", "TCP"),
@@ -255,9 +255,6 @@ def _oom_score(pod: Object, requests: Mapping[str, str], memory_bytes: int) -> i
         return _BEST_EFFORT
     share = 1000 * _amount(requests, "memory").value // max(1, memory_bytes)
     return int(min(max(3, 1000 - share), 999))
-
-
-# MERGED Settings of pods that this node cannot apply. Their containers wait, and say why.
 
 
 def refuse_unsupported(pod: Object, container: Object) -> None:

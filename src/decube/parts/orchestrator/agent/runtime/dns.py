@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.types import Names
+from decube.containers.types import DnsConfig
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -16,6 +16,12 @@ _RESOLVER: Final = Path("/etc/resolv.conf")
 _SYSTEMD_SERVER: Final = "127.0.0.53"
 _SYSTEMD_RESOLVER: Final = Path("/run/systemd/resolve/resolv.conf")
 """The servers that systemd asks. Pods do not reach its own."""
+_OF_MACHINE: Final = Path("/etc/hosts")
+_START: Final = """\
+# managed by the agent of this node
+127.0.0.1\tlocalhost
+::1\tlocalhost ip6-localhost ip6-loopback
+"""
 
 
 def own_names(pod: Object, domain: str) -> list[str]:
@@ -34,7 +40,7 @@ def hostname_of(pod: Object, domain: str) -> str:
     return own_names(pod, domain)[0 if pod["spec"].get("setHostnameAsFQDN") else -1]
 
 
-def names_of(pod: Object, servers: tuple[str, ...], domain: str) -> Names:
+def names_of(pod: Object, servers: tuple[str, ...], domain: str) -> DnsConfig:
     """Return how a pod resolves names. `servers` are those of the cluster."""
     spec = pod["spec"]
     policy, own = spec.get("dnsPolicy", "ClusterFirst"), spec.get("dnsConfig", {})
@@ -43,23 +49,23 @@ def names_of(pod: Object, servers: tuple[str, ...], domain: str) -> Names:
     )
     if uses_cluster and servers:
         places = (f"{pod['metadata']['namespace']}.svc.", "svc.", "")
-        base = Names(
+        base = DnsConfig(
             servers=servers,
             searches=tuple(f"{place}{domain}" for place in places),
             options=("ndots:5",),
         )
     else:
-        base = Names() if policy == "None" else machine_names()
+        base = DnsConfig() if policy == "None" else machine_names()
     # An option appears once: glibc takes the last one with a name, and musl the first.
     options = (*base.options, *map(_option, own.get("options", ())))
-    return Names(
+    return DnsConfig(
         servers=tuple(dict.fromkeys((*base.servers, *own.get("nameservers", ())))),
         searches=tuple(dict.fromkeys((*base.searches, *own.get("searches", ())))),
         options=tuple({one.partition(":")[0]: one for one in options}.values()),
     )
 
 
-def machine_names(file: Path = _RESOLVER, of_systemd: Path = _SYSTEMD_RESOLVER) -> Names:
+def machine_names(file: Path = _RESOLVER, of_systemd: Path = _SYSTEMD_RESOLVER) -> DnsConfig:
     """Return how this machine resolves names."""
     found = _read(file)
     if found.servers == (_SYSTEMD_SERVER,) and of_systemd.exists():
@@ -67,7 +73,7 @@ def machine_names(file: Path = _RESOLVER, of_systemd: Path = _SYSTEMD_RESOLVER) 
     return found
 
 
-def _read(file: Path) -> Names:
+def _read(file: Path) -> DnsConfig:
     found: dict[str, list[str]] = {"nameserver": [], "search": [], "options": []}
     with suppress(OSError):
         for line in file.read_text("utf-8", "replace").splitlines():
@@ -76,7 +82,7 @@ def _read(file: Path) -> Names:
                     found["search"] = values
                 case [("nameserver" | "options") as kind, *values]:
                     found[kind] += values
-    return Names(
+    return DnsConfig(
         servers=tuple(found["nameserver"]),
         searches=tuple(found["search"]),
         options=tuple(found["options"]),
@@ -85,16 +91,6 @@ def _read(file: Path) -> Names:
 
 def _option(option: Object) -> str:
     return f"{option['name']}:{option['value']}" if option.get("value") else str(option["name"])
-
-
-# MERGED The file `/etc/hosts` of a pod.
-
-_OF_MACHINE: Final = Path("/etc/hosts")
-_START: Final = """\
-# managed by the agent of this node
-127.0.0.1\tlocalhost
-::1\tlocalhost ip6-localhost ip6-loopback
-"""
 
 
 def hosts_file(pod: Object, domain: str = "cluster.local") -> str:

@@ -28,7 +28,7 @@ class Target(NamedTuple):
 async def check(wanted: Object, target: Target, timeout_s: float) -> str:
     """Do a check, and return what is wrong, "" if nothing is. Raises `DecubeError`."""
     if command := wanted.get("exec"):
-        code, output = await target.runtime.execute(
+        code, output = await target.runtime.exec_sync(
             target.container_id, command.get("command", ()), timeout_s
         )
         return "" if not code else output.decode(errors="replace")[:_OUTPUT_MAX] or f"exit {code}"

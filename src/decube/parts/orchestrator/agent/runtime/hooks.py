@@ -10,7 +10,7 @@ from decube.parts.orchestrator.agent.runtime.handlers import Target, check
 
 if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
-    from decube.containers.types import ContainerState
+    from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -23,7 +23,7 @@ class Hooks:
         self._events = events
 
     async def before_stop(
-        self, pod: Object, container: Object, run: ContainerState, left_s: float
+        self, pod: Object, container: Object, run: ContainerInstance, left_s: float
     ) -> None:
         """Run what a container wants before it is stopped, at most for the rest of its time."""
         target, hook = self._target(pod, container, run.id), container["lifecycle"]["preStop"]

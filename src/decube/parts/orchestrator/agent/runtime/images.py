@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.containers.types import Login
+from decube.containers.types import RegistryAuth
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.pods.sync import Blocked
 
@@ -86,7 +86,7 @@ class ImageKeeper:
 
     async def _fetch(self, pod: Object, image: str) -> None:
         """Fetch an image with one of the logins that the pod has for its registry."""
-        logins: list[Login | None] = list(await self._logins(pod, image))
+        logins: list[RegistryAuth | None] = list(await self._logins(pod, image))
         for login in logins[:-1]:
             try:
                 return await self._runtime.images.pull(image, login)
@@ -94,8 +94,8 @@ class ImageKeeper:
                 continue
         return await self._runtime.images.pull(image, logins[-1] if logins else None)
 
-    async def _logins(self, pod: Object, image: str) -> list[Login]:
-        found: list[Login] = []
+    async def _logins(self, pod: Object, image: str) -> list[RegistryAuth]:
+        found: list[RegistryAuth] = []
         for reference in pod["spec"].get("imagePullSecrets", ()):
             place = (pod["metadata"]["namespace"], reference["name"])
             secret = await self._references.source("secret", place, is_optional=True)
@@ -110,7 +110,7 @@ def registry_of(image: str) -> str:
     return first if is_host else _DOCKER_HUB
 
 
-def logins_in(data: Mapping[str, str], registry: str) -> list[Login]:
+def logins_in(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
     """Return the logins for a registry in a Secret, which has a Docker configuration."""
     try:
         if text := data.get(".dockerconfigjson"):
@@ -128,7 +128,7 @@ def logins_in(data: Mapping[str, str], registry: str) -> list[Login]:
             registry == _DOCKER_HUB and host.endswith(f".{_DOCKER_HUB}")
         ):
             known = {name: str(login.get(name, "")) for name in ("username", "password", "auth")}
-            found.append(Login(**known, identity_token=str(login.get("identitytoken", ""))))
+            found.append(RegistryAuth(**known, identity_token=str(login.get("identitytoken", ""))))
     return found
 
 

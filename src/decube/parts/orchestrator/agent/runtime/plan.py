@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.pods import is_sidecar
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.containers.types import ContainerState
+    from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.agent.runtime.state import Runs
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -33,13 +33,13 @@ class Start(NamedTuple):
     """Start a container of the running pod. `after` is its last run."""
 
     container: Object
-    after: ContainerState | None
+    after: ContainerInstance | None
 
 
 class Stop(NamedTuple):
     """Stop a container that is broken or not needed any more. A probe can have its own grace."""
 
-    run: ContainerState
+    run: ContainerInstance
     reason: str
     grace_s: float | None = None
 
@@ -61,7 +61,7 @@ class Plan(NamedTuple):
 
     steps: list[Step]
     again_s: float | None = None
-    paused: tuple[ContainerState, ...] = ()
+    paused: tuple[ContainerInstance, ...] = ()
 
 
 class Health(NamedTuple):
@@ -110,7 +110,7 @@ class _Planner:
     ) -> None:
         self.steps: list[Step] = []
         self.again_s: float | None = None
-        self.paused: list[ContainerState] = []
+        self.paused: list[ContainerInstance] = []
         self._pod = pod
         self._runs = runs
         self._pod_id = pod_id
@@ -161,7 +161,7 @@ class _Planner:
         return False
 
 
-def _is_repeated(container: Object, policy: str, run: ContainerState) -> bool:
+def _is_repeated(container: Object, policy: str, run: ContainerInstance) -> bool:
     """Return whether a container that has ended starts again. `policy` is that of its pod."""
     for rule in container.get("restartPolicyRules", ()):
         codes = rule.get("exitCodes", {})

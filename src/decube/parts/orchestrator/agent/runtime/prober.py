@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.containers.client import ContainerRuntime
-    from decube.containers.types import ContainerState
+    from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.agent.events import Events
     from decube.parts.orchestrator.agent.runtime.state import Runs
     from decube.parts.orchestrator.model.metadata import Object
@@ -75,7 +75,7 @@ class Probes:
         """
         uid, spec = pod["metadata"]["uid"], pod["spec"]
         containers = (*spec.get("initContainers", ()), *spec["containers"])
-        running: dict[str, tuple[Object, ContainerState]] = {}
+        running: dict[str, tuple[Object, ContainerInstance]] = {}
         for container in containers:
             run = runs.latest(container["name"])
             if run is not None and run.state == "running":

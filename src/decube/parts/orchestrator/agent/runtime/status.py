@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.pods import is_sidecar
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.containers.types import ContainerState
+    from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.agent.runtime.state import Runs
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -152,7 +152,7 @@ def _ephemeral(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
     return {**status, "ready": False}
 
 
-def crash_loop(run: ContainerState, pod: Object) -> Reason:
+def crash_loop(run: ContainerInstance, pod: Object) -> Reason:
     """Return why a container that ended does not start again yet."""
     metadata = pod["metadata"]
     place = f"{metadata['name']}_{metadata['namespace']}({metadata['uid']})"
@@ -171,7 +171,7 @@ def _waiting(reason: Reason) -> dict[str, Any]:
     return {"waiting": {"reason": name, **({"message": text} if text else {})}}
 
 
-def _terminated(run: ContainerState, runtime: str) -> dict[str, Any]:
+def _terminated(run: ContainerInstance, runtime: str) -> dict[str, Any]:
     if run.state != "exited":
         text = "The container could not be located when the pod was terminated"
         return {"exitCode": _LOST, "reason": "ContainerStatusUnknown", "message": text}

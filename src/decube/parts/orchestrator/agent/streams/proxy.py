@@ -85,7 +85,7 @@ async def _address(task: Task, node: Node) -> str:
     runs = await node.runs_of(task.pod["uid"])
     if runs.pod is None:
         raise Unavailable(f"pod {task.pod['name']} does not run")
-    found = await node.runtime.addresses_of(runs.pod.id)
+    found = await node.runtime.sandbox_ips(runs.pod.id)
     address = next(iter(found), node.address)
     known = ip_address(address)
     if known.is_loopback or known.is_link_local or known.is_unspecified:

@@ -58,7 +58,7 @@ async def _address(task: Task, node: Node) -> str:
     if runs.pod is None:
         raise Unavailable(f"pod {task.pod['name']} does not run")
     if task.kind == "portforward":
-        return await node.runtime.forward(runs.pod.id)
+        return await node.runtime.port_forward_url(runs.pod.id)
     run = runs.latest(task.container)
     if run is None or run.state != "running":
         raise NotFound(f"container {task.container} of pod {task.pod['name']} does not run")
@@ -74,4 +74,4 @@ async def _address(task: Task, node: Node) -> str:
         # A terminal has one output.
         "has_errors": wants("stderr") and not has_terminal,
     }
-    return await node.runtime.open(run.id, query.get("command"), **wanted)
+    return await node.runtime.streaming_url(run.id, query.get("command"), **wanted)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.simulated.network import PodNetworks
+from decube.containers.simulated.network import CniNetwork
 from decube.kit.errors import Unavailable, system_reason
 from decube.parts.orchestrator.agent.network.api_address import API_PORT
 from decube.parts.orchestrator.agent.network.running import DNS_PORT
@@ -49,7 +49,7 @@ async def check_traffic(
     is_live = is_node and is_free(configurations)
     try:
         if is_live:
-            outcomes = await probe_live_node(PodNetworks(configurations, plugins))
+            outcomes = await probe_live_node(CniNetwork(configurations, plugins))
         else:
             outcomes = await probe_trial_node(plugins)
     except Unavailable as error:

@@ -18,13 +18,13 @@ from decube.parts.orchestrator.service_proxy.programs import has_table
 from decube.parts.orchestrator.service_proxy.table import FIRST_CHAINS, Changes
 
 if TYPE_CHECKING:
-    from decube.containers.simulated.network import PodNetworks
+    from decube.containers.simulated.network import CniNetwork
     from decube.parts.orchestrator.agent.traffic.probes import Outcome, TrialPod
 
 _ADDRESS: Final = f"{probes.SERVICE_ADDRESS} . 6 . {probes.SERVICE_PORT}"
 
 
-async def probe_live_node(network: PodNetworks) -> list[Outcome]:
+async def probe_live_node(network: CniNetwork) -> list[Outcome]:
     """Return whether a pod reaches a pod, a Service, DNS and the API. Raises `Unavailable`."""
     async with probes.trial_pods(network) as (client, server):
         attempts = (

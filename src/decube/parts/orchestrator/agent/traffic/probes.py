@@ -24,7 +24,7 @@ from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, S
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable
 
-    from decube.containers.simulated.network import PodNetworks
+    from decube.containers.simulated.network import CniNetwork
 
 PORT: Final = 8080
 SERVICE_ADDRESS: Final = str(SERVICE_NETWORK.network_address)
@@ -50,7 +50,7 @@ class TrialPod(NamedTuple):
 
 
 @asynccontextmanager
-async def trial_pods(network: PodNetworks) -> AsyncIterator[tuple[TrialPod, TrialPod]]:
+async def trial_pods(network: CniNetwork) -> AsyncIterator[tuple[TrialPod, TrialPod]]:
     """Provide a client, and a server that listens at `PORT`. Raises `Unavailable`."""
     async with _trial_pod(network, "client") as client, _trial_pod(network, "server") as server:
         with namespaces.socket_in(server.namespace) as listener:
@@ -60,9 +60,9 @@ async def trial_pods(network: PodNetworks) -> AsyncIterator[tuple[TrialPod, Tria
 
 
 @asynccontextmanager
-async def _trial_pod(network: PodNetworks, role: str) -> AsyncIterator[TrialPod]:
+async def _trial_pod(network: CniNetwork, role: str) -> AsyncIterator[TrialPod]:
     name = f"decube-check-{role}"
-    with closing(namespaces.create(frozenset({"net"}), "", {})) as created:
+    with closing(namespaces.create_namespaces(frozenset({"net"}), "", {})) as created:
         namespace = created.places["net"]
         with suppress(Unavailable):  # A check that was killed has left its address reserved.
             await network.remove(name, namespace, ())

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from decube.containers.simulated import namespaces
-from decube.containers.simulated.network import PodNetworks
+from decube.containers.simulated.network import CniNetwork
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.programs import run_program
@@ -87,7 +87,7 @@ async def probe_trial_node(plugins: Sequence[str]) -> list[Outcome]:
         await setup.ensure_bridge(_POD_RANGE)
         with tempfile.TemporaryDirectory(prefix="decube-check-") as name:
             setup.ensure_configuration(_POD_RANGE, Path(name), Path(name, "addresses"))
-            async with probes.trial_pods(PodNetworks(Path(name), plugins)) as (client, server):
+            async with probes.trial_pods(CniNetwork(Path(name), plugins)) as (client, server):
                 attempts = (
                     probes.connect(client, server.address, probes.PORT),
                     _connect_through_service(client, server),

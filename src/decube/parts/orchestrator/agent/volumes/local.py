@@ -61,6 +61,9 @@ _MISSING: Final = Problem(VOLUMES_DEGRADED, "VolumeDirectoryMissing")
 _FAILED: Final = Problem(VOLUMES_DEGRADED, "VolumeDirectoryFailed")
 _MISSING_REMEDY: Final = "put the files back, or start empty with `decube volumes recreate NAME`"
 _ORPHAN_REMEDY: Final = "see `decube volumes list`, then `adopt` or `remove`"
+_VOLUME_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
+"""It excludes `lost+found`."""
+_DELETED: Final = ".deleted-"
 
 
 class LocalVolumes:
@@ -208,13 +211,10 @@ class LocalVolumes:
             await self._api.patch(NODES, "", self._node, change)
 
 
-# MERGED What to do with the directory of a local volume, as a function of its object and its record.
-
-
 class VolumePlan(NamedTuple):
     """The state that the directory must have, and its new record if it gets one."""
 
-    state: State
+    state: DirectoryState
     record: VolumeRecord | None = None
 
 
@@ -227,31 +227,21 @@ def plan_volume(
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation
     if is_deletion_requested(volume):
-        return VolumePlan(State.KEPT if exists and is_restored else State.DELETED)
-    if not exists and state_of(volume) != State.PENDING:
-        return VolumePlan(State.MISSING)
+        return VolumePlan(DirectoryState.KEPT if exists and is_restored else DirectoryState.DELETED)
+    if not exists and state_of(volume) != DirectoryState.PENDING:
+        return VolumePlan(DirectoryState.MISSING)
     if not exists and not pod_uid:
-        return VolumePlan(State.PENDING)
+        return VolumePlan(DirectoryState.PENDING)
     is_same = (current.claim_uid, current.policy) == (last.claim_uid, last.policy)
     if is_restored and not is_same and current.policy == "Delete":
         # A restore has undone a Retain or an adoption. The old generation keeps the files safe.
-        return VolumePlan(State.PRESENT)
+        return VolumePlan(DirectoryState.PRESENT)
     pod_uid = pod_uid or last.pod_uid
     is_changed = not is_same or pod_uid != last.pod_uid
     generation = max(generation, last.generation) + is_changed
-    return VolumePlan(State.PRESENT, replace(current, generation=generation, pod_uid=pod_uid))
-
-
-# MERGED The directories of a node's local volumes, and a record of the last use of each.
-# MERGED
-# MERGED     storage/NAME/               the files of a volume
-# MERGED     storage-records/NAME.json   its `VolumeRecord`
-# MERGED
-# MERGED All methods block, and raise `OSError`.
-
-_VOLUME_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
-"""It excludes `lost+found`."""
-_DELETED: Final = ".deleted-"
+    return VolumePlan(
+        DirectoryState.PRESENT, replace(current, generation=generation, pod_uid=pod_uid)
+    )
 
 
 class Storage:

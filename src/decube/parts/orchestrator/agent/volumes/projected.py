@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 KINDS: Final = ("configMap", "secret", "downwardAPI", "projected")
 _MODE: Final = 0o644
+_DATA: Final = "..data"
+_FOR_GROUP, _FOR_ALL = 0o440, 0o755
 
 
 async def contents_of(pod: Object, volume: Object, known: References) -> dict[str, Content]:
@@ -82,18 +84,6 @@ def _own(pod: Object, item: Object, known: References) -> str:
     if reference := item.get("fieldRef"):
         return field_of(pod, reference["fieldPath"])
     return amount_of(pod, pod["spec"]["containers"][0], item["resourceFieldRef"], known.allocatable)
-
-
-# MERGED Writes the files of a volume so that a container sees all old ones or all new ones.
-# MERGED
-# MERGED     ..2026_01_02_03_04_05.123/config    the files
-# MERGED     ..data -> ..2026_01_02_03_04_05.123
-# MERGED     config -> ..data/config             what the container opens
-# MERGED
-# MERGED A change writes a new directory, and then replaces the link `..data`.
-
-_DATA: Final = "..data"
-_FOR_GROUP, _FOR_ALL = 0o440, 0o755
 
 
 class Content(NamedTuple):

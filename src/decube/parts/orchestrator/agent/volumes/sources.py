@@ -17,6 +17,15 @@ if TYPE_CHECKING:
 
     from decube.containers.types import Mount
     from decube.parts.orchestrator.model.metadata import Object
+_CHECKS: Final[dict[str, Callable[[int], bool]]] = {
+    "Directory": stat.S_ISDIR,
+    "DirectoryOrCreate": stat.S_ISDIR,
+    "File": stat.S_ISREG,
+    "FileOrCreate": stat.S_ISREG,
+    "Socket": stat.S_ISSOCK,
+    "CharDevice": stat.S_ISCHR,
+    "BlockDevice": stat.S_ISBLK,
+}
 
 
 def claim_of(pod: Object, volume: Object) -> str:
@@ -80,19 +89,6 @@ def make_places(outer: Mount, mounts: Iterable[Mount]) -> None:
                 place.mkdir()
             else:
                 place.touch()
-
-
-# MERGED Volumes of the kind `hostPath`: files and directories of the machine.
-
-_CHECKS: Final[dict[str, Callable[[int], bool]]] = {
-    "Directory": stat.S_ISDIR,
-    "DirectoryOrCreate": stat.S_ISDIR,
-    "File": stat.S_ISREG,
-    "FileOrCreate": stat.S_ISREG,
-    "Socket": stat.S_ISSOCK,
-    "CharDevice": stat.S_ISCHR,
-    "BlockDevice": stat.S_ISBLK,
-}
 
 
 def prepare_path(wanted: Object) -> None:

@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 import pytest
 
-from decube.containers.types import ContainerState, PodState
+from decube.containers.types import ContainerInstance, Sandbox
 from decube.parts.orchestrator.agent.runtime.plan import (
     Health,
     Plan,
@@ -31,8 +31,8 @@ def pod(*mains: str, policy: str = "Always", inits: tuple[dict[str, str], ...] =
     return {"spec": {"restartPolicy": policy, "containers": containers, "initContainers": [*inits]}}
 
 
-def sandbox(attempt: int = 0, *, is_ready: bool = True) -> PodState:
-    return PodState(
+def sandbox(attempt: int = 0, *, is_ready: bool = True) -> Sandbox:
+    return Sandbox(
         id=f"p{attempt}",
         namespace="default",
         name="a",
@@ -44,7 +44,7 @@ def sandbox(attempt: int = 0, *, is_ready: bool = True) -> PodState:
     )
 
 
-def run(name: str, state: State = "running", code: int = 0, **rest: object) -> ContainerState:
+def run(name: str, state: State = "running", code: int = 0, **rest: object) -> ContainerInstance:
     values: Object = {
         "id": f"{name}-{rest.get('attempt', 0)}",
         "pod_id": "p0",
@@ -54,11 +54,11 @@ def run(name: str, state: State = "running", code: int = 0, **rest: object) -> C
         "started_ns": NOW_NS,
         **rest,
     }
-    return ContainerState(name=name, state=state, exit_code=code, **values)
+    return ContainerInstance(name=name, state=state, exit_code=code, **values)
 
 
 def steps(
-    item: Object, *runs: ContainerState, pods: tuple[PodState, ...] | None = None
+    item: Object, *runs: ContainerInstance, pods: tuple[Sandbox, ...] | None = None
 ) -> list[str]:
     found = planned(item, *runs, pods=pods)
     return [name_of(step) for step in found.steps]
@@ -66,8 +66,8 @@ def steps(
 
 def planned(
     item: Object,
-    *runs: ContainerState,
-    pods: tuple[PodState, ...] | None = None,
+    *runs: ContainerInstance,
+    pods: tuple[Sandbox, ...] | None = None,
     health: Health = HEALTHY,
 ) -> Plan:
     sandboxes = [sandbox()] if pods is None else [*pods]
