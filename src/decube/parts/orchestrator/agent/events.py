@@ -1,99 +1,88 @@
-"""Writes events about a node and its pods. They are written later, and never delay a pod."""
+"""The Events of a node and its pods, with the `source` and references that the kubelet uses."""
 
 from __future__ import annotations
 
-import asyncio
-from typing import TYPE_CHECKING, Any, Final
+import math
+from typing import TYPE_CHECKING, Final
 
-import structlog
-
-from decube.kit.errors import DecubeError, NotFound
-from decube.model.timestamps import rfc3339
+from decube.kit.errors import NotFound
+from decube.parts.orchestrator.events import EventRecord, EventRecorder, EventType, InvolvedObject
 from decube.parts.orchestrator.model.kinds import EVENTS
+from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey, key_of, name_of, uid_of
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Event
 
-_WAITING_MAX: Final = 1_000
-_KNOWN_MAX: Final = 1_000
-_log = structlog.get_logger("decube.agent")
+_WARNING_REASONS: Final = ("Failed", "BackOff")
+
+
+class ApiEventSink:
+    """The `EventSink` of an agent. It writes through the Kubernetes API."""
+
+    batch_size_max = 1
+    aggregation_s = math.inf
+
+    def __init__(self, api: KubernetesClient, node: str) -> None:
+        self._api = api
+        self._node = node
+
+    async def create(self, events: Sequence[Event]) -> list[str]:
+        """Create Events and return their generated names."""
+        return [name_of(await self._api.create(EVENTS, self._completed(event))) for event in events]
+
+    async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
+        """Set `count` and `lastTimestamp` of an Event. Return False if it no longer exists."""
+        try:
+            await self._api.patch(EVENTS, *key, {"count": count, "lastTimestamp": last_timestamp})
+        except NotFound:
+            return False
+        return True
+
+    def _completed(self, event: Event) -> Event:
+        prefix = f"{event['involvedObject']['name']}."
+        return {
+            **event,
+            "metadata": {"generateName": prefix, **event["metadata"]},
+            "source": {"component": "kubelet", "host": self._node},
+        }
 
 
 class Events:
-    """Records events. One that repeats is counted in the first."""
+    """Records Events about this node, its pods and their containers."""
 
     def __init__(self, api: KubernetesClient, clock: Clock, node: str) -> None:
-        self._api = api
-        self._clock = clock
-        self._node = node
-        self._waiting: asyncio.Queue[dict[str, Any]] = asyncio.Queue(_WAITING_MAX)
-        self._known: dict[tuple[str, ...], dict[str, Any]] = {}
+        self._recorder = EventRecorder(ApiEventSink(api, node), clock)
+        # Like the kubelet, use the name as the uid: `kubectl describe node` selects by it.
+        self._node = InvolvedObject("v1", "Node", "", node, node)
 
     def record(
-        self, pod: Object, reason: str, text: str, *, container: str = "", is_warning: bool = False
+        self,
+        pod: AnyObject,
+        reason: str,
+        message: str,
+        *,
+        container: str = "",
+        is_warning: bool = False,
     ) -> None:
-        """Record what happened to a pod or to one of its containers."""
-        metadata = pod["metadata"]
-        about = {
-            "kind": "Pod",
-            "apiVersion": "v1",
-            "namespace": metadata["namespace"],
-            "name": metadata["name"],
-            "uid": metadata["uid"],
-            **({"fieldPath": f"spec.containers{{{container}}}"} if container else {}),
-        }
-        self._enqueue(about, reason, text, is_warning=is_warning)
+        """Record an event about a pod, or about one of its containers."""
+        field_path = f"spec.containers{{{container}}}" if container else ""
+        involved = InvolvedObject("v1", "Pod", *key_of(pod), uid_of(pod), field_path)
+        self._record(involved, reason, message, is_warning=is_warning)
 
-    def record_for_node(self, reason: str, text: str, *, is_warning: bool = False) -> None:
-        """Record what happened to the node."""
-        # `kubectl describe node` looks for the name as the uid, which is what kubelet writes.
-        about = {"kind": "Node", "apiVersion": "v1", "name": self._node, "uid": self._node}
-        self._enqueue(about, reason, text, is_warning=is_warning)
-
-    def _enqueue(self, about: Object, reason: str, text: str, *, is_warning: bool) -> None:
-        now = rfc3339(self._clock.now())
-        event = {
-            "metadata": {
-                "generateName": f"{about['name']}.",
-                "namespace": about.get("namespace", "default"),
-            },
-            "involvedObject": about,
-            "reason": reason,
-            "message": text[:1024],
-            "source": {"component": "kubelet", "host": self._node},
-            "firstTimestamp": now,
-            "lastTimestamp": now,
-            "count": 1,
-            "type": "Warning" if is_warning or reason in ("Failed", "BackOff") else "Normal",
-        }
-        if not self._waiting.full():
-            self._waiting.put_nowait(event)
+    def record_for_node(self, reason: str, message: str, *, is_warning: bool = False) -> None:
+        """Record an event about the node."""
+        self._record(self._node, reason, message, is_warning=is_warning)
 
     async def run(self) -> None:
-        """Write events until cancelled."""
-        while True:
-            event = await self._waiting.get()
-            try:
-                await self._write(event)
-            except DecubeError as error:
-                _log.debug("an event was not written", error=error.message)
+        """Write the recorded events until cancelled."""
+        await self._recorder.run()
 
-    async def _write(self, event: dict[str, Any]) -> None:
-        about = event["involvedObject"]
-        key = (about["uid"], about.get("fieldPath", ""), event["reason"], event["message"])
-        if known := self._known.get(key):
-            metadata = known["metadata"]
-            count = {"count": known["count"] + 1, "lastTimestamp": event["lastTimestamp"]}
-            namespace, name = metadata["namespace"], metadata["name"]
-            try:
-                self._known[key] = await self._api.patch(EVENTS, namespace, name, count)
-            except NotFound:
-                del self._known[key]
-            else:
-                return
-        if len(self._known) >= _KNOWN_MAX:
-            self._known.clear()
-        path = EVENTS.path(event["metadata"]["namespace"])
-        self._known[key] = await self._api.call("POST", path, event)
+    def _record(
+        self, involved: InvolvedObject, reason: str, message: str, *, is_warning: bool
+    ) -> None:
+        event_type: EventType = "Warning" if is_warning or reason in _WARNING_REASONS else "Normal"
+        self._recorder.record(EventRecord(involved, reason, message, type=event_type))

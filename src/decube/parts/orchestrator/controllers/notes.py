@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Remove
+from decube.parts.orchestrator.events import EventRecord, InvolvedObject
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of, name_of, uid_of
-from decube.parts.orchestrator.registry.event_recording import Event, Reference
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,19 +20,21 @@ _AT_ONCE: Final = 25
 """The events that one plan can have. Thousands of equal ones would help nobody."""
 
 
-def note_about(item: Object, said: PlanNote) -> Event:
+def note_about(item: Object, said: PlanNote) -> EventRecord:
     """Return the event for what a plan says about its object."""
-    about = Reference(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
-    return Event(about, said.reason, said.message, type="Warning" if said.is_warning else "Normal")
+    about = InvolvedObject(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
+    return EventRecord(
+        about, said.reason, said.message, type="Warning" if said.is_warning else "Normal"
+    )
 
 
-def notes_of(owner: Object, outcome: Outcome) -> Iterator[Event]:
+def notes_of(owner: Object, outcome: Outcome) -> Iterator[EventRecord]:
     """Yield the events about an object after its plan."""
-    about = Reference(owner["apiVersion"], owner["kind"], *key_of(owner), uid_of(owner))
+    about = InvolvedObject(owner["apiVersion"], owner["kind"], *key_of(owner), uid_of(owner))
     # One event for each reason: the other rejections of a plan usually have the same cause.
     failures = dict(_failure(owner, *rejection) for rejection in reversed(outcome.rejected))
     for reason, text in failures.items():
-        yield Event(about, reason, text, type="Warning")
+        yield EventRecord(about, reason, text, type="Warning")
     if owner["kind"] == "Node":
         yield from _evictions(outcome)
     if not about.namespace:
@@ -40,7 +42,7 @@ def notes_of(owner: Object, outcome: Outcome) -> Iterator[Event]:
     for step, name in outcome.done[:_AT_ONCE]:
         reason, text = _text(owner, step, name)
         if text:
-            yield Event(about, reason, text)
+            yield EventRecord(about, reason, text)
 
 
 def _failure(owner: Object, step: Step, error: StatusError) -> tuple[str, str]:
@@ -60,13 +62,13 @@ def _failure(owner: Object, step: Step, error: StatusError) -> tuple[str, str]:
     return reason, f"Error {action}{noun}: {error.message}"
 
 
-def _evictions(outcome: Outcome) -> Iterator[Event]:
+def _evictions(outcome: Outcome) -> Iterator[EventRecord]:
     """Yield the events about the pods that had to leave a node."""
     for step, name in outcome.done:
         if isinstance(step, Remove) and step.kind is PODS:
-            about = Reference("v1", "Pod", step.namespace, name, step.uid)
+            about = InvolvedObject("v1", "Pod", step.namespace, name, step.uid)
             text = f"Marking for deletion Pod {step.namespace}/{name}"
-            yield Event(about, "TaintManagerEviction", text)
+            yield EventRecord(about, "TaintManagerEviction", text)
 
 
 def _text(owner: Object, step: Step, name: str) -> tuple[str, str]:

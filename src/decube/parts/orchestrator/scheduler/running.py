@@ -10,8 +10,9 @@ import structlog
 
 from decube.kit.errors import Compacted
 from decube.kit.portions import in_portions
+from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.registry.event_recording import EventRecorder
+from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.parts.orchestrator.scheduler.cluster import Cluster
 from decube.parts.orchestrator.scheduler.following import KINDS, SCHEDULER, Follower
 from decube.parts.orchestrator.scheduler.queue import Queue
@@ -48,7 +49,7 @@ class Scheduler:
         self._status = status or ControllerStatus()
         self._feeds = feeds
         self._clock = clock
-        self._events = EventRecorder(resources, clock, SCHEDULER)
+        self._events = EventRecorder(RegistryEventSink(resources, clock, SCHEDULER), clock)
         self._writer = Writer(resources, clock, self._events)
 
     async def run(self) -> None:

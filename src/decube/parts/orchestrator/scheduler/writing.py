@@ -8,13 +8,13 @@ import structlog
 
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.events import EventRecord, InvolvedObject
 from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, BatchUpdate
 from decube.parts.orchestrator.registry.binding import binding_conflict, bound_pod
-from decube.parts.orchestrator.registry.event_recording import Event, Reference
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.scheduler.following import SCHEDULER
 
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.events import EventRecorder
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.event_recording import EventRecorder
     from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.scheduler.queue import Waiting
     from decube.parts.orchestrator.scheduler.rounds import Failure
@@ -57,7 +57,7 @@ class Writer:
             if revision:
                 text = f"Successfully assigned {'/'.join(pod.place)} to {node}"
                 about = reference(pod.place, pod.uid)
-                self._events.record(Event(about, "Scheduled", text, "Binding"))
+                self._events.record(EventRecord(about, "Scheduled", text, "Binding"))
         return revisions
 
     async def explain(self, failures: Sequence[Failure]) -> None:
@@ -67,7 +67,9 @@ class Writer:
             pod = failure.pod
             about = reference(pod.place, pod.uid)
             text = failure.message
-            self._events.record(Event(about, "FailedScheduling", text, "Scheduling", "Warning"))
+            self._events.record(
+                EventRecord(about, "FailedScheduling", text, "Scheduling", "Warning")
+            )
             if failure.message != pod.message:
                 pod.message = failure.message
                 updates.append(BatchUpdate(pod.row, _explanation(failure, now)))
@@ -143,12 +145,12 @@ class Writer:
             _log.info("a pod was not preempted", pod=name, error=error.message)
             return
         text = f"Preempted by pod {failure.pod.uid} on node {failure.nominated}"
-        self._events.record(Event(reference(place, uid), "Preempted", text, "Preempting"))
+        self._events.record(EventRecord(reference(place, uid), "Preempted", text, "Preempting"))
 
 
-def reference(place: ObjectKey, uid: str) -> Reference:
+def reference(place: ObjectKey, uid: str) -> InvolvedObject:
     """Return the pod that an event is about."""
-    return Reference("v1", "Pod", *place, uid)
+    return InvolvedObject("v1", "Pod", *place, uid)
 
 
 def _annotated(item: Object, annotations: dict[str, str]) -> Object:

@@ -21,11 +21,12 @@ from decube.parts.orchestrator.controllers.autoscaler.decision import (
 from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import Sample
 from decube.parts.orchestrator.controllers.runtime.plan import MANAGER
 from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import HORIZONTAL_POD_AUTOSCALERS, PODS
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
+from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 from decube.reconcile.loop import ReconcileLoop
@@ -62,7 +63,7 @@ class Autoscaling:
         self._clock = clock
         self._histories: dict[ObjectKey, History] = {}
         self._selectors: dict[ObjectKey, Selector] = {}
-        self._events = EventRecorder(resources, clock, _NAME)
+        self._events = EventRecorder(RegistryEventSink(resources, clock, _NAME), clock)
         self._controller: ReconcileLoop[ObjectKey] = ReconcileLoop(
             _NAME, self.reconcile, workers=_WORKERS, clock=clock, status=status
         )
@@ -225,6 +226,6 @@ class Autoscaling:
                 self._note(item, "FailedUpdateStatus", error.message, is_warning=True)
 
     def _note(self, item: Object, reason: str, text: str, *, is_warning: bool = False) -> None:
-        about = Reference(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
+        about = InvolvedObject(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
         kind = "Warning" if is_warning else "Normal"
-        self._events.record(Event(about, reason, text, type=kind))  # type: ignore[arg-type]
+        self._events.record(EventRecord(about, reason, text, type=kind))  # type: ignore[arg-type]

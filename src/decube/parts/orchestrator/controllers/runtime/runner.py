@@ -23,8 +23,9 @@ from decube.kit.portions import in_portions
 from decube.parts.orchestrator.controllers.notes import note_about, notes_of
 from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, PlanNote, apply
 from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.metadata import ObjectKey, key_of
-from decube.parts.orchestrator.registry.event_recording import EventRecorder
+from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.reconcile.loop import ReconcileLoop
 from decube.store.types import Revision
 
@@ -116,7 +117,7 @@ class Running:
         self._refusals: dict[ObjectKey, str] = {}
         self._pauses_s: dict[ObjectKey, float] = {}
         self._said: dict[ObjectKey, list[PlanNote]] = {}
-        self._events = EventRecorder(resources, clock, self._name)
+        self._events = EventRecorder(RegistryEventSink(resources, clock, self._name), clock)
         self._controller: ReconcileLoop[ObjectKey] = ReconcileLoop(
             self._name, self._reconcile, workers=_WORKERS, clock=clock, status=status
         )

@@ -9,9 +9,10 @@ from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
+from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
 from decube.parts.orchestrator.model.kinds import EVENTS, kind_of
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
-from decube.parts.orchestrator.registry.event_recording import Event, EventRecorder, Reference
+from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import decode
@@ -23,11 +24,15 @@ async def test_a_repeated_event_is_counted_and_written_later() -> None:
         resources, feed = Registry(store, clock, SequentialIds()), WatchCache(store, EVENTS)
         spaces = kind_of("v1", "Namespace")
         await resources.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
-        recorder = EventRecorder(resources, clock, "tester")
+        recorder = EventRecorder(RegistryEventSink(resources, clock, "tester"), clock)
         tasks = [asyncio.create_task(recorder.run()), asyncio.create_task(feed.cache.run())]
         await feed.cache.wait_until_loaded()
-        lost = Event(Reference("v1", "Pod", "gone", "a", "1"), "Lost", "its namespace is gone")
-        again = Event(Reference("v1", "Pod", "default", "a", "1"), "Again", "it happened")
+        lost = EventRecord(
+            InvolvedObject("v1", "Pod", "gone", "a", "1"), "Lost", "its namespace is gone"
+        )
+        again = EventRecord(
+            InvolvedObject("v1", "Pod", "default", "a", "1"), "Again", "it happened"
+        )
         for note in (lost, again, again, again):
             recorder.record(note)
         await wait_until_asleep(clock)

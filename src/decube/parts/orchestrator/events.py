@@ -1,0 +1,177 @@
+"""Records Kubernetes Events in the background, like client-go's `record.EventRecorder`.
+
+`record` only enqueues, so an event never delays the work that it reports. A repeated event
+increments `count` in the existing Event. Events are best effort: they are dropped if the queue is
+full or the write fails.
+
+The control plane writes through a `RegistryEventSink`, agents through an `ApiEventSink`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, OrderedDict
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
+
+import structlog
+
+from decube.kit.errors import DecubeError
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.metadata import key_of, uid_of
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import datetime
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import Event, ObjectReference
+    from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey
+
+EventType = Literal["Normal", "Warning"]
+
+_QUEUED_MAX: Final = 10_000
+_WRITTEN_MAX: Final = 4096
+_MESSAGE_LENGTH_MAX: Final = 1024
+_BATCH_DELAY_S: Final = 0.1
+_log = structlog.get_logger("decube.events")
+
+
+class InvolvedObject(NamedTuple):
+    """The `involvedObject` of an Event, in a hashable form."""
+
+    api_version: str
+    kind: str
+    namespace: str
+    name: str
+    uid: str
+    field_path: str = ""
+
+    @classmethod
+    def of(cls, item: AnyObject) -> InvolvedObject:
+        """Return the reference to an object, like `reference.GetReference`."""
+        return cls(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
+
+
+class EventRecord(NamedTuple):
+    """An event to record. Equal records are aggregated into one Event."""
+
+    involved_object: InvolvedObject
+    reason: str
+    message: str
+    action: str = ""
+    type: EventType = "Normal"
+
+
+class EventSink(Protocol):
+    """Stores Events, like client-go's `record.EventSink`. It sets their name and `source`."""
+
+    batch_size_max: int
+    """How many Events `create` accepts in one call."""
+    aggregation_s: float
+    """How long after its creation an Event still counts repetitions."""
+
+    async def create(self, events: Sequence[Event]) -> list[str]:
+        """Create Events and return their names."""
+        ...
+
+    async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
+        """Set `count` and `lastTimestamp` of an Event. Return False if it no longer exists."""
+        ...
+
+
+class _WrittenEvent(NamedTuple):
+    """An Event that this recorder created, at `created_s` on the monotonic clock."""
+
+    key: ObjectKey
+    total: int
+    created_s: float
+
+
+class EventRecorder:
+    """Queues and aggregates the events of one component. `run` writes them to the sink."""
+
+    def __init__(self, sink: EventSink, clock: Clock) -> None:
+        self._sink = sink
+        self._clock = clock
+        self._queue: asyncio.Queue[tuple[EventRecord, datetime]] = asyncio.Queue(_QUEUED_MAX)
+        self._written: OrderedDict[EventRecord, _WrittenEvent] = OrderedDict()
+
+    def record(self, record: EventRecord) -> None:
+        """Enqueue an event, or drop it if the queue is full."""
+        if not self._queue.full():
+            record = record._replace(message=record.message[:_MESSAGE_LENGTH_MAX])
+            self._queue.put_nowait((record, self._clock.now()))
+
+    async def run(self) -> None:
+        """Write queued events until cancelled."""
+        while True:
+            batch = await self._next_batch()
+            try:
+                await self._write(batch)
+            except (StatusError, DecubeError) as error:
+                _log.debug("events were not written", count=len(batch), error=str(error))
+
+    async def _next_batch(self) -> list[tuple[EventRecord, datetime]]:
+        """Wait for an event, and briefly for more unless the batch is full."""
+        batch, size_max = [await self._queue.get()], self._sink.batch_size_max
+        if len(batch) + self._queue.qsize() < size_max:
+            # The delay also keeps this write from competing with the one that the event reports.
+            await self._clock.sleep(_BATCH_DELAY_S)
+        while len(batch) < size_max and not self._queue.empty():
+            batch.append(self._queue.get_nowait())
+        return batch
+
+    async def _write(self, batch: list[tuple[EventRecord, datetime]]) -> None:
+        last_times = dict(batch)
+        new: dict[EventRecord, Event] = {}
+        for record, count in Counter(record for record, _ in batch).items():
+            timestamp = rfc3339(last_times[record])
+            if not await self._aggregate(record, count, timestamp):
+                new[record] = _new_event(record, count, timestamp)
+        if not new:
+            return
+        names = await self._sink.create(list(new.values()))
+        now_s = self._clock.monotonic_s()
+        for (record, event), name in zip(new.items(), names, strict=True):
+            key = (event["metadata"]["namespace"], name)
+            self._written[record] = _WrittenEvent(key, event["count"], now_s)
+            if len(self._written) > _WRITTEN_MAX:
+                self._written.popitem(last=False)
+
+    async def _aggregate(self, record: EventRecord, count: int, timestamp: str) -> bool:
+        """Add repetitions to the existing Event. Return False if a new Event is needed."""
+        written = self._written.get(record)
+        if written is None:
+            return False
+        if self._clock.monotonic_s() - written.created_s > self._sink.aggregation_s:
+            return False
+        total = written.total + count
+        if not await self._sink.update_count(written.key, total, timestamp):
+            return False
+        self._written[record] = written._replace(total=total)
+        return True
+
+
+def _new_event(record: EventRecord, count: int, timestamp: str) -> Event:
+    """Return an Event without name and source. Cluster-scoped objects have theirs in `default`."""
+    involved = record.involved_object
+    reference: ObjectReference = {"kind": involved.kind}
+    if involved.namespace:
+        reference["namespace"] = involved.namespace
+    reference |= {"name": involved.name, "uid": involved.uid, "apiVersion": involved.api_version}
+    if involved.field_path:
+        reference["fieldPath"] = involved.field_path
+    event: Event = {
+        "metadata": {"namespace": involved.namespace or "default"},
+        "involvedObject": reference,
+        "reason": record.reason,
+        "message": record.message,
+        "firstTimestamp": timestamp,
+        "lastTimestamp": timestamp,
+        "count": count,
+        "type": record.type,
+    }
+    if record.action:
+        event["action"] = record.action
+    return event

@@ -1,0 +1,63 @@
+"""Stores the Events of controllers and the scheduler, many in one transaction."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import EVENTS
+from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
+from decube.parts.orchestrator.registry.options import WriteOptions
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import Event
+    from decube.parts.orchestrator.registry.service import Registry
+
+
+class RegistryEventSink:
+    """The `EventSink` of a control plane component. It writes directly to the registry."""
+
+    batch_size_max = 100
+    aggregation_s = 3600.0
+
+    def __init__(self, registry: Registry, clock: Clock, component: str) -> None:
+        self._registry = registry
+        self._component = component
+        # Like client-go's, the names end with nanoseconds in hexadecimal. Counting keeps them unique.
+        self._name_suffix = int(clock.now().timestamp() * 1e9)
+
+    async def create(self, events: Sequence[Event]) -> list[str]:
+        """Create Events and return their names. Events in a missing namespace are dropped."""
+        completed = [self._completed(event) for event in events]
+        await self._registry.create_many(EVENTS, completed)
+        return [name_of(event) for event in completed]
+
+    async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
+        """Set `count` and `lastTimestamp` of an Event. Return False if it no longer exists."""
+
+        def with_count(event: Event) -> Event:
+            return {**event, "count": count, "lastTimestamp": last_timestamp}
+
+        try:
+            await self._registry.update(EVENTS, key, with_count, WriteOptions())
+        except StatusError as error:
+            if error.reason != "NotFound":
+                raise
+            return False
+        return True
+
+    def _completed(self, event: Event) -> Event:
+        """Return an Event with its name, source and defaults: `create_many` sets no defaults."""
+        self._name_suffix += 1
+        name = f"{event['involvedObject']['name']}.{self._name_suffix:x}"
+        return {
+            **event,
+            "metadata": {"name": name, **event["metadata"]},
+            "source": {"component": self._component},
+            "eventTime": None,
+            "reportingComponent": self._component,
+            "reportingInstance": "",
+        }
