@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import NotFound
 from decube.parts.orchestrator.events import EventRecord, EventRecorder, EventType, InvolvedObject
 from decube.parts.orchestrator.model.kinds import EVENTS
-from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey, key_of, name_of, uid_of
+from decube.parts.orchestrator.model.metadata import (
+    AnyObject,
+    ObjectKey,
+    key_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -32,7 +39,10 @@ class ApiEventSink:
 
     async def create(self, events: Sequence[Event]) -> list[str]:
         """Create Events and return their generated names."""
-        return [name_of(await self._api.create(EVENTS, self._completed(event))) for event in events]
+        return [
+            name_of(await self._api.create(EVENTS, namespace_of(event), self._completed(event)))
+            for event in events
+        ]
 
     async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
         """Set `count` and `lastTimestamp` of an Event. Return False if it no longer exists."""
