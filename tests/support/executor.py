@@ -76,7 +76,7 @@ class ExecutorProcess:
     def guard(self) -> int:
         """Return the process of the guard."""
         return next(
-            pid for pid in self.processes() if b"guard.main import" in _read(pid, "cmdline")
+            pid for pid in self.processes() if b" import main; main()" in _read(pid, "cmdline")
         )
 
     def processes(self) -> list[int]:

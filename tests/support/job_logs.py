@@ -16,10 +16,10 @@ from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
 from decube.objects.codec import Codec
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.logs.block import LogId
-from decube.parts.jobs.logs.runs import RunState
+from decube.parts.jobs.logs.blocks import LogId
+from decube.parts.jobs.logs.run_lookup import RunState
 from decube.parts.jobs.logs.service import LogOptions, Logs
-from decube.parts.jobs.runs.rows import RUNS
+from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import Run, RunStatus
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 from decube.store.types import Put, Txn

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.dispatch.dispatcher import Dispatcher
-from decube.parts.jobs.dispatch.sessions import Sessions
 from decube.parts.jobs.protocol import Registration, Report, Reports, WorkRequest
-from decube.parts.jobs.runs.rows import RunRows
+from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+from decube.parts.jobs.runs.dispatch.sessions import Sessions
+from decube.parts.jobs.runs.storage import RunRows
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from decube.parts.jobs.dispatch.dispatcher import Environment
     from decube.parts.jobs.protocol import Assignment, ReportedState, Verdict, Work
+    from decube.parts.jobs.runs.dispatch.assigner import Environment
     from decube.parts.jobs.runs.types import Run
     from decube.store.protocol import Store
 

@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING
 from decube.kit.clock import SystemClock
 from decube.model.metadata import ObjectMeta
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.runs.batches import BATCH_MAX
 from decube.parts.jobs.runs.ids import RunIds
-from decube.parts.jobs.runs.rows import RUNS, RunRows
+from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, RunRows
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import Task
 from decube.store.types import Put, Txn

@@ -15,10 +15,13 @@ from tests.support.waiting import WAIT_S_MAX
 from tests.support.websocket import ACCEPT, CLOSE, PING, PONG, TEXT, WebSocketClient, handshake
 
 from decube.archives.location.directory import DirectoryLocation
-from decube.parts.jobs.logs.part import LogsPart
-from decube.parts.jobs.logs.runs import RunState
+from decube.parts.jobs.api.rest.log_operations import LOG_ROUTES
+from decube.parts.jobs.api.rest.logs import LogRoutes
+from decube.parts.jobs.logs.run_lookup import RunState
+from decube.serving.part import Part
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
+from decube.serving.rest.routes import RestRoutes, RestStreams
 from decube.serving.rest.server import RestServer
 
 if TYPE_CHECKING:
@@ -49,6 +52,17 @@ class Api(NamedTuple):
         return await self.client.put(PATH, params=parameters, content=content)
 
 
+class OnlyLogs(Part):
+    """The log routes, open to every user."""
+
+    def __init__(self, logs: Logs, cors: Cors) -> None:
+        self._logs, self._cors = logs, cors
+
+    def rest(self, streams: RestStreams) -> RestRoutes:
+        routes = LogRoutes(self._logs, streams, self._cors, lambda _: None)
+        return RestRoutes(handlers=routes.handlers(), description=LOG_ROUTES)
+
+
 @pytest.fixture
 async def api(tmp_path: Path) -> AsyncIterator[Api]:
     async with serving(tmp_path) as found:
@@ -60,7 +74,7 @@ async def serving(directory: Path) -> AsyncIterator[Api]:
     runs = KnownRuns({str(RUN): RunState(1, is_over=False)})
     async with running(logs_in(DirectoryLocation(directory), runs=runs)) as logs:
         origins = ("https://tools.example",)
-        part = LogsPart(logs, Cors(origins, ()), lambda _: None)
+        part = OnlyLogs(logs, Cors(origins, ()))
         options = RestOptions(listen=ANY_PORT, cors_origins=origins)
         server = RestServer(RestDependencies(parts=(part,), version="0", options=options))
         base = f"http://{await server.start()}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.parts.jobs.executor.guard.masking import MASK, Mask
+from decube.parts.jobs.executor.supervisor.masking import MASK, Mask
 
 # Few letters, so that secrets repeat, overlap and contain each other.
 TEXTS = st.text("abc\n", max_size=60).map(str.encode)

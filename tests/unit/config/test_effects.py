@@ -48,7 +48,7 @@ NOTIFICATIONS = (
 )
 ETCD_USERS = "integration/etcd_users/test_tokens.py"
 KUBECTL = "integration/orchestrator/test_kubectl.py"
-JOB_LOGS = "unit/parts/jobs/logs/test_opening.py"
+JOB_LOGS = "unit/parts/jobs/logs/test_service.py"
 
 KEY_TESTS = {
     "access.max_staleness": "unit/access/test_freshness.py::"
@@ -80,7 +80,7 @@ KEY_TESTS = {
     "jobs.history": f"{JOB_LOGS}::test_logs_are_removed_after_the_history_of_the_settings",
     "jobs.log_location": f"{JOB_LOGS}::test_logs_are_in_the_location_of_the_settings",
     "jobs.log_max_bytes": f"{JOB_LOGS}::test_the_settings_limit_each_log",
-    "jobs.insecure": "unit/parts/jobs/test_local_access.py::"
+    "jobs.insecure": "unit/parts/jobs/api/test_local_access.py::"
     "test_insecure_accepts_jobs_with_the_token_on_all_interfaces",
     "jobs.proctor_api": "integration/jobs/test_proctor_api.py::test_a_job_is_published_and_run",
     "jobs.secret_key_file": "integration/jobs/test_definitions.py::"

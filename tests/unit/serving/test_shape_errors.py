@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from decube.parts.jobs.definitions.api.shapes import JobBody
+from decube.parts.jobs.api.rest.jobs import JobBody
 from decube.serving.rest.shape_errors import explain
 
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from decube.cli.jobs.server import job_client
+from decube.cli.jobs.client import job_client
 from decube.cli.nouns import Noun, Object
 from decube.cli.options import Node, Output
 from decube.cli.paging import Listing

@@ -6,7 +6,7 @@ from typing import Annotated
 from cyclopts import Parameter
 
 from decube.cli.confirmation import Yes
-from decube.cli.jobs.octavius import EMAIL, HOST, TIMEOUT, TOKEN, own_file
+from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, own_file
 from decube.cli.options import Output
 from decube.cli.output import as_yaml, print_line, print_object
 from decube.client.rest import RestClient

@@ -10,9 +10,9 @@ from cyclopts import Parameter
 
 from decube.cli.failures import report, report_error
 from decube.cli.jobs.arguments import pairs_of, pairs_of_file, pairs_of_list
+from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
 from decube.cli.jobs.runs import RUN, RUNS, describe_end, exit_code_of
-from decube.cli.jobs.server import job_client
 from decube.cli.nouns import Object
 from decube.cli.options import Node, Output
 from decube.cli.output import print_line

@@ -11,9 +11,9 @@ from typing import Annotated, Final, TextIO
 from cyclopts import Parameter
 
 from decube.cli.failures import report
-from decube.cli.jobs.log_text import LogPrinter
+from decube.cli.jobs.client import job_client
+from decube.cli.jobs.log_printer import LogPrinter
 from decube.cli.jobs.runs import RUN
-from decube.cli.jobs.server import job_client
 from decube.cli.options import Node
 from decube.client.rest import RestClient
 from decube.kit.errors import Exhausted, Invalid, NotLeader, Unavailable

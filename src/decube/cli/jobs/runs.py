@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 from cyclopts import Parameter
 
 from decube.cli.failures import report, report_error
-from decube.cli.jobs.server import job_client
+from decube.cli.jobs.client import job_client
 from decube.cli.nouns import Noun, Object
 from decube.cli.options import Node, Output
 from decube.cli.output import print_line

@@ -5,9 +5,9 @@ from typing import Annotated, Any, Final, Literal
 from cyclopts import App, Parameter
 
 from decube.cli.jobs.arguments import pairs_of
+from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
-from decube.cli.jobs.server import job_client
 from decube.cli.nouns import Noun, Object
 from decube.cli.options import Node, Output
 from decube.cli.output import OutputFormat, print_line, print_object

@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 from cyclopts import App, Parameter
 
+from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
-from decube.cli.jobs.server import job_client
 from decube.cli.options import Node, Output
 from decube.cli.output import print_line, print_object
 from decube.cli.standard_input import ask_hidden, read_input

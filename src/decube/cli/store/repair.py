@@ -25,10 +25,10 @@ from decube.model.recovery import TIMELINE_KEY, Timeline
 from decube.model.server_secrets import SERVER_SECRETS
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
+from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS
 from decube.parts.jobs.definitions.service import JOBS
-from decube.parts.jobs.dispatch.types import EXECUTORS
-from decube.parts.jobs.octavius.registrations import OCTAVIUS_EXECUTORS
-from decube.parts.jobs.runs.rows import FINISHED, RUNS
+from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
+from decube.parts.jobs.runs.storage import FINISHED, RUNS
 from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.parts.leases.service import LEASES
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS

@@ -22,13 +22,12 @@ from decube.model.recovery import below, name_in
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.objects.unknown_fields import keep_unknown
-from decube.parts.jobs.dispatch.types import EXECUTORS
-from decube.parts.jobs.notifications.outbox import OUTBOX
-from decube.parts.jobs.runs.rows import FINISHED, RUNS, SLOTS, idempotency_key
+from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
+from decube.parts.jobs.runs.outbox import OUTBOX
 from decube.parts.jobs.runs.states import HELD, in_doubt, restored
+from decube.parts.jobs.runs.storage import FINISHED, RUNS, SLOTS, idempotency_key
 from decube.parts.jobs.runs.types import Run
-from decube.parts.jobs.schedules.due import due_time
-from decube.parts.jobs.schedules.types import SCHEDULES, Schedule
+from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, due_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -118,14 +118,14 @@ def test_an_executor_imports_neither_the_server_nor_the_parser() -> None:
         [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60
     )
     modules = done.stdout.rpartition("\n ")[2].split()
-    assert "decube.parts.jobs.executor.processes" in modules
+    assert "decube.parts.jobs.executor.runtimes.supervised" in modules
     server = ("access", "daemon", "objects", "serving", "store", "_native")
     assert not [name for name in modules if name.startswith(tuple(f"decube.{x}" for x in server))]
     assert not {"cyclopts", "litestar", "grpc", "rich", "typing_extensions"} & set(modules)
 
 
 def test_the_guard_imports_next_to_nothing() -> None:
-    program = "import sys; import decube.parts.jobs.executor.guard.main; print(*sys.modules)"
+    program = "import sys; import decube.parts.jobs.executor.supervisor.main; print(*sys.modules)"
     root = Path(__file__).parents[4] / "src"
     done = subprocess.run(
         [sys.executable, "-ISc", f"import sys; sys.path.insert(0, {str(root)!r}); {program}"],
@@ -137,7 +137,7 @@ def test_the_guard_imports_next_to_nothing() -> None:
     own = {name for name in done.stdout.split() if name.startswith("decube.")}
     guard = "decube.parts.jobs.executor"
     parents = {"decube.kit", "decube.parts", "decube.parts.jobs", "decube.kit.boot_clock", guard}
-    assert {name for name in own if not name.startswith(f"{guard}.guard")} == parents
+    assert {name for name in own if not name.startswith(f"{guard}.supervisor")} == parents
     assert not {"asyncio", "dataclasses", "msgspec", "subprocess", "shutil"} & {
         *done.stdout.split()
     }

@@ -17,8 +17,8 @@ from decube.kit.errors import Conflict
 from decube.model.recovery import RecoveryPlan, Rollback
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Report
-from decube.parts.jobs.runs.rows import RunRows
 from decube.parts.jobs.runs.states import awaits_decision
+from decube.parts.jobs.runs.storage import RunRows
 from decube.parts.jobs.types import Notification, Retries, Task
 
 if TYPE_CHECKING:

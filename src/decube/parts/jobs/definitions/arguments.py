@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import math
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.errors import Invalid
+from decube.kit.offload import LARGE
 from decube.model.names import shown
-from decube.parts.jobs.definitions.patterns import match_weight, matches
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -30,6 +30,11 @@ _NUMBER: Final = re.compile(
 _NOT_IN_VARIABLES: Final = re.compile("[\0\ud800-\udfff]")
 _KINDS: Final = {"boolean": "true or false", "integer": "an integer", "number": "a number"}
 _NAMES_SHOWN_MAX: Final = 10
+PATTERN_LENGTH_MAX: Final = 1000
+_MEMORY_BYTES_MAX: Final = 1 << 20
+_INSTRUCTIONS_PER_UNIT: Final = 3000
+_CACHED_MAX: Final = 256
+_cache: Final[dict[str, Any]] = {}
 
 
 class Arguments(NamedTuple):
@@ -119,3 +124,55 @@ def _refuse_unknown(
             more = ", ..." if len(parameters) > _NAMES_SHOWN_MAX else ""
             has = f"has the parameters {known}{more}" if known else "has no parameters"
             raise Invalid(f"unknown parameter {shown(name)}: the job {has}", field=name)
+
+
+# MERGED Patterns for the values of parameters.
+# MERGED
+# MERGED RE2 matches in linear time and with limited memory, so no pattern can stop the server. It does not
+# MERGED support look-around and references to groups.
+
+
+def check_pattern(pattern: str, field: str) -> None:
+    """Raise `Invalid` for a pattern that cannot be used."""
+    if len(pattern) > PATTERN_LENGTH_MAX:
+        raise Invalid(f"{field} is longer than {PATTERN_LENGTH_MAX} characters", field=field)
+    try:
+        _compiled(pattern)
+    except ValueError as error:
+        raise Invalid(
+            f"{field} is not a regular expression of RE2: {error}", field=field
+        ) from error
+
+
+def matches(pattern: str, value: str) -> bool:
+    """Return whether a valid pattern matches the whole value."""
+    return _compiled(pattern).fullmatch(value) is not None
+
+
+def match_weight(pattern: str, characters: int) -> int:
+    """Return the weight of matching some text, for `kit.offload`. Compiling is never light."""
+    compiled = _cache.get(pattern)
+    if compiled is None:
+        return LARGE
+    return int(compiled.programsize) * characters // _INSTRUCTIONS_PER_UNIT
+
+
+def _compiled(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
+    """Compile a pattern. Raises `ValueError` with the reason."""
+    if (compiled := _cache.get(pattern)) is not None:
+        return compiled
+    import re2  # noqa: PLC0415 - only jobs with patterns need it
+
+    options = re2.Options()
+    options.log_errors = False
+    options.max_mem = _MEMORY_BYTES_MAX
+    try:
+        compiled = re2.compile(pattern, options)
+    except re2.error as error:
+        reason = error.args[0]
+        text = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
+        raise ValueError(text) from error
+    if len(_cache) >= _CACHED_MAX:
+        _cache.clear()
+    _cache[pattern] = compiled
+    return compiled

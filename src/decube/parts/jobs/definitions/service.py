@@ -19,9 +19,13 @@ from decube.objects.companions import Companions
 from decube.objects.kind import Kind
 from decube.objects.listing import ListQuery, Page
 from decube.objects.objects import Objects
-from decube.parts.jobs.definitions.names import check_job_name
-from decube.parts.jobs.definitions.rules import check_definition, check_job, parameters_weight
-from decube.parts.jobs.secrets.types import JOB_SECRETS
+from decube.parts.jobs.definitions.secrets import JOB_SECRETS
+from decube.parts.jobs.definitions.validation import (
+    check_definition,
+    check_job,
+    check_job_name,
+    parameters_weight,
+)
 from decube.parts.jobs.types import Job, JobSpec
 from decube.store.types import Delete, KeyRange
 

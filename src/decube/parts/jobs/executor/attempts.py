@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import timestamp
-from decube.parts.jobs.executor.runtime import split
+from decube.parts.jobs.executor.runtimes.interface import split
 from decube.parts.jobs.protocol import AttemptId, Report
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.guard.messages import Cause, End
+    from decube.parts.jobs.executor.supervisor.protocol import Cause, End
     from decube.parts.jobs.protocol import ReportedState
 
 _STATES: Final[dict[Cause, ReportedState]] = {

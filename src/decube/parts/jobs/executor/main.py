@@ -16,19 +16,18 @@ from decube.client.tokens import checked, with_token
 from decube.kit import logging
 from decube.kit.errors import Conflict
 from decube.kit.log_file import Rotation, reopen_logs
+from decube.parts.jobs.executor.client import Server, Token
+from decube.parts.jobs.executor.data_directory import own_directory
 from decube.parts.jobs.executor.executor import Executor
-from decube.parts.jobs.executor.own_directory import own_directory
-from decube.parts.jobs.executor.pods import containers, kubernetes
-from decube.parts.jobs.executor.processes import processes
 from decube.parts.jobs.executor.reports import is_over
-from decube.parts.jobs.executor.server import Server, Token
+from decube.parts.jobs.executor.runtimes.simulated import Simulated
+from decube.parts.jobs.executor.runtimes.supervised import containers, kubernetes, processes
 from decube.parts.jobs.executor.session import Identity
-from decube.parts.jobs.executor.simulated import Simulated
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.guard.starting import Identity as JobUser
     from decube.parts.jobs.executor.options import Options
-    from decube.parts.jobs.executor.runtime import Runtime
+    from decube.parts.jobs.executor.runtimes.interface import Runtime
+    from decube.parts.jobs.executor.supervisor.spawn import Identity as JobUser
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 

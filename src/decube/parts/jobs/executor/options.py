@@ -14,7 +14,7 @@ from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.tls import ClientTls
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.errors import Invalid
-from decube.parts.jobs.executor.guard.starting import Identity
+from decube.parts.jobs.executor.supervisor.spawn import Identity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -13,7 +13,7 @@ from decube.kit.errors import Conflict, DecubeError
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.parts.jobs.executor.server import Server
+    from decube.parts.jobs.executor.client import Server
     from decube.parts.jobs.executor.session import Sessions
     from decube.parts.jobs.protocol import Report, Verdict
 

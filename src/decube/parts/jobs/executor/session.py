@@ -17,8 +17,8 @@ from decube.parts.jobs.protocol import Registration
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.jobs.executor.runtime import Runtime
-    from decube.parts.jobs.executor.server import Server
+    from decube.parts.jobs.executor.client import Server
+    from decube.parts.jobs.executor.runtimes.interface import Runtime
     from decube.parts.jobs.protocol import AttemptId, Report, Session
     from decube.parts.jobs.protocol import Runtime as RuntimeName
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.jobs.executor.attempts import Attempt
-    from decube.parts.jobs.executor.server import Server
+    from decube.parts.jobs.executor.client import Server
     from decube.parts.jobs.protocol import LogOutcome
 
 _PIECE_BYTES: Final = 1 << 18

@@ -3,23 +3,27 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid
+from decube.parts.jobs.definitions.webhook_urls import read_url
+from decube.parts.jobs.notifications.mail import MailServer
 from decube.parts.jobs.notifications.messages import (
     mail_message,
     signature_headers,
     slack_body,
     webhook_body,
 )
-from decube.parts.jobs.notifications.urls import read_url
+from decube.parts.jobs.notifications.webhooks import Poster
+
+if TYPE_CHECKING:
+    from decube.config.sections.notifications import NotificationSettings
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from datetime import datetime
 
-    from decube.parts.jobs.notifications.mail import MailServer
-    from decube.parts.jobs.notifications.posting import Poster
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Notification
 
@@ -59,3 +63,24 @@ class Delivery:
         body = webhook_body(run)
         headers = signature_headers(self.signing_secret, message_id, now, body)
         await self.poster.post(target, headers, body)
+
+
+# MERGED Makes what sends notifications, from the settings of the server.
+
+
+def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> Delivery:
+    """Return what sends notifications by the settings."""
+    mail_server = None
+    if settings.mail_server:
+        mail_server = MailServer(
+            url=settings.mail_server,
+            username=settings.mail_username,
+            password=settings.mail_password,
+        )
+    return Delivery(
+        poster=Poster([ip_network(network) for network in settings.allowed_networks]),
+        secret_of=secret_of,
+        signing_secret=settings.signing_secret,
+        mail_server=mail_server,
+        mail_sender=settings.mail_sender,
+    )

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, Unavailable, system_reason
-from decube.parts.jobs.notifications.refusals import ReceiverRefuses
+from decube.parts.jobs.notifications.errors import ReceiverRefuses
 
 if TYPE_CHECKING:
     from email.message import EmailMessage

@@ -12,8 +12,8 @@ from decube.model.names import shown
 from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec
 from decube.parts.jobs.runs.ids import check_run_id, first_id
-from decube.parts.jobs.runs.rows import FINISHED, RUNS, idempotency_key
 from decube.parts.jobs.runs.states import awaits_decision
+from decube.parts.jobs.runs.storage import FINISHED, RUNS, idempotency_key
 from decube.parts.jobs.runs.types import Run, State
 from decube.store.backwards import last_page
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn

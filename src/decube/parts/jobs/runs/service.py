@@ -13,14 +13,19 @@ from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped
 from decube.objects.companions import NO_COMPANIONS
-from decube.parts.jobs.notifications.rules import RECEIVERS_MAX
-from decube.parts.jobs.notifications.urls import read_url
-from decube.parts.jobs.runs.batches import BATCH_MAX, in_batches
+from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
+from decube.parts.jobs.definitions.webhook_urls import read_url
 from decube.parts.jobs.runs.ids import RunIds
-from decube.parts.jobs.runs.requests import RunRequest
-from decube.parts.jobs.runs.rows import RUNS, Change, idempotency_key, is_absent
 from decube.parts.jobs.runs.states import awaits_decision, cancelled, is_finished, superseded
-from decube.parts.jobs.runs.types import Run, RunSpec
+from decube.parts.jobs.runs.storage import (
+    BATCH_MAX,
+    RUNS,
+    Change,
+    idempotency_key,
+    in_batches,
+    is_absent,
+)
+from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.parts.jobs.types import PRIORITY_MAX, Task
 from decube.store.types import (
     KeyRange,
@@ -38,8 +43,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.names import Name
     from decube.objects.companions import Companions
-    from decube.parts.jobs.runs.catalogue import Catalogue
-    from decube.parts.jobs.runs.rows import RunRows
+    from decube.parts.jobs.definitions.catalog import Catalogue
+    from decube.parts.jobs.runs.storage import RunRows
     from decube.parts.jobs.types import Job
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation

@@ -22,7 +22,6 @@ from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.types import ATTEMPTS_KEPT_MAX, Attempt, Run, RunStatus
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.dispatch.types import Executor
     from decube.parts.jobs.protocol import Report
     from decube.parts.jobs.runs.types import State
 
@@ -224,7 +223,8 @@ def adopted(  # noqa: PLR0913 - the facts of one start
     run: Run,
     *,
     attempt: int,
-    executor: Executor,
+    executor: str,
+    session: str,
     server: str,
     now: datetime,
     slots: tuple[str, ...],
@@ -232,14 +232,14 @@ def adopted(  # noqa: PLR0913 - the facts of one start
     """Continue a run in doubt with the attempt that an executor has."""
     if not can_be_adopted(run, attempt):
         return run
-    status = _at_attempt(run, attempt, executor.metadata.name).status
+    status = _at_attempt(run, attempt, executor).status
     moment = rfc3339_micro(now)
     return _with(
         run,
         replace(
             status,
             state="RUNNING",
-            session=executor.status.session,
+            session=session,
             server=server,
             assigned_at=status.assigned_at or moment,
             started_at=status.started_at or moment,

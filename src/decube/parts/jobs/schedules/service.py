@@ -14,14 +14,14 @@ from decube.model.metadata import ObjectMeta
 from decube.model.names import check_name
 from decube.model.timestamps import rfc3339
 from decube.objects.listing import ListQuery
-from decube.parts.jobs.schedules.due import next_times
 from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone
-from decube.parts.jobs.schedules.runs import Arguments
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
+    Arguments,
     Overlap,
     Schedule,
     ScheduleSpec,
+    next_times,
 )
 
 if TYPE_CHECKING:
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from decube.model.names import Name
     from decube.objects.listing import Page
     from decube.objects.objects import Objects
-    from decube.parts.jobs.schedules.runs import Runs
-    from decube.parts.jobs.schedules.starting import Starter
+    from decube.parts.jobs.schedules.launcher import Starter
+    from decube.parts.jobs.schedules.runs import RunSubmitter
     from decube.parts.jobs.types import Notification
 
 
@@ -71,7 +71,7 @@ class Schedules:
     """The schedules of a store. `user` is the one who sends a request."""
 
     def __init__(
-        self, schedules: Objects[Schedule], runs: Runs, starter: Starter, clock: Clock
+        self, schedules: Objects[Schedule], runs: RunSubmitter, starter: Starter, clock: Clock
     ) -> None:
         self._objects = schedules
         self._runs = runs
@@ -87,7 +87,7 @@ class Schedules:
         annotations: Mapping[str, str] | None = None,
         notify: tuple[Notification, ...] = (),
     ) -> Schedule:
-        """Create a schedule. Raises `Invalid`, `AlreadyExists`, and what `Runs.check` raises."""
+        """Create a schedule. Raises `Invalid`, `AlreadyExists`, and what `RunSubmitter.check` raises."""
         metadata = ObjectMeta(name=check_name(name), annotations=dict(annotations or {}))
         draft = Schedule(metadata, ScheduleSpec(notify=notify))
         return await self._objects.create((await self._prepared(draft, change, user))(draft))

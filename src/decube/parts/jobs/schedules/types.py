@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from datetime import datetime, timedelta
+from itertools import islice
+from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
@@ -12,8 +14,10 @@ from decube.model.metadata import Resource
 from decube.model.names import check_name
 from decube.objects.kind import Kind
 from decube.parts.jobs.schedules.recurrence import parse_cron, parse_zone
-from decube.parts.jobs.schedules.runs import Arguments
 from decube.parts.jobs.types import Notification
+
+if TYPE_CHECKING:
+    from decube.parts.jobs.schedules.types import Schedule
 
 Overlap = Literal["skip", "queue", "replace", "allow"]
 """What happens at a scheduled time while an earlier run of the schedule is unfinished.
@@ -25,6 +29,15 @@ CATCH_UP_S_DEFAULT: Final = 3600
 CATCH_UP_S_MIN: Final = 60
 """Another server needs up to this time to take over from a lost leader."""
 CATCH_UP_S_MAX: Final = 31 * 24 * 3600
+CLOCK_ERROR_MAX: Final = timedelta(minutes=30)
+"""The clocks of servers that work differ by less."""
+
+
+class Arguments(msgspec.Struct, frozen=True):
+    """Arguments as they may be stored. `secret` has the encrypted ones, "" without any."""
+
+    plain: dict[str, str] = {}
+    secret: str = ""
 
 
 class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -98,3 +111,33 @@ def check_schedule(schedule: Schedule) -> None:
 SCHEDULES: Final = Kind(
     "schedules", "schedule", Schedule, check_schedule, is_namespaced=False, check_name=check_name
 )
+
+
+# MERGED Which time of a schedule is due, and which come next. Pure functions.
+
+
+def is_ahead(schedule: Schedule, now: datetime) -> bool:
+    """Return whether a server with a wrong clock has decided about times that are still to come."""
+    return datetime.fromisoformat(schedule.status.decided_until) > now + CLOCK_ERROR_MAX
+
+
+def due_time(schedule: Schedule, now: datetime) -> datetime | None:
+    """Return the latest time that has come and is not decided, None without one."""
+    spec, decided = schedule.spec, datetime.fromisoformat(schedule.status.decided_until)
+    if spec.paused:
+        return None
+    if spec.cron:
+        return parse_cron(spec.cron, spec.time_zone).latest(decided, now)
+    moment = datetime.fromisoformat(spec.at)
+    return moment if decided < moment <= now else None
+
+
+def next_times(schedule: Schedule, now: datetime, count: int) -> list[datetime]:
+    """Return the next times after a moment, fewer if there are no more."""
+    spec = schedule.spec
+    if spec.paused:
+        return []
+    if spec.cron:
+        return list(islice(parse_cron(spec.cron, spec.time_zone).after(now), count))
+    moment = datetime.fromisoformat(spec.at)
+    return [moment] if moment > now else []

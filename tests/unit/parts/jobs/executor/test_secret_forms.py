@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 
 import pytest
 
-from decube.parts.jobs.executor.guard.masking import Mask
 from decube.parts.jobs.executor.secret_forms import forms_of
+from decube.parts.jobs.executor.supervisor.masking import Mask
 
 SECRET = "pa/ss w+rd\u00e9~?>"  # noqa: S105 - of this test
 

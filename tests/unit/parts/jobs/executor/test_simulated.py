@@ -6,12 +6,12 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from decube.kit.boot_clock import boot_s
-from decube.parts.jobs.executor.simulated import Simulated
+from decube.parts.jobs.executor.runtimes.simulated import Simulated
 from decube.parts.jobs.protocol import Assignment
 from decube.parts.jobs.types import Task
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.guard.messages import End
+    from decube.parts.jobs.executor.supervisor.protocol import End
 
 
 class Events:

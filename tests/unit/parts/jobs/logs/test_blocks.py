@@ -13,7 +13,7 @@ from tests.support.job_logs import DAY_S, LOG, RUN, logs_in, text_of
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Corrupt
-from decube.parts.jobs.logs.block import (
+from decube.parts.jobs.logs.blocks import (
     ENDED,
     HEAD_BYTES,
     BlockIndex,

@@ -7,9 +7,9 @@ from tests.support.smtp import mail_server
 from tests.unit.parts.jobs.notifications.runs import ended_run
 
 from decube.kit.errors import Invalid, Unavailable
+from decube.parts.jobs.notifications.errors import ReceiverRefuses
 from decube.parts.jobs.notifications.mail import MailServer
 from decube.parts.jobs.notifications.messages import mail_message
-from decube.parts.jobs.notifications.refusals import ReceiverRefuses
 
 
 async def test_a_mail_is_sent_and_a_refused_receiver_is_final() -> None:

@@ -15,10 +15,10 @@ from tests.unit.parts.jobs.notifications.runs import ended_run
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
 from decube.parts.jobs.notifications.delivery import Delivery
-from decube.parts.jobs.notifications.outbox import OUTBOX_KEYS, outbox_writes
-from decube.parts.jobs.notifications.posting import Poster
-from decube.parts.jobs.notifications.refusals import ReceiverRefuses
-from decube.parts.jobs.notifications.tasks.sender import PAUSES, NotificationSender
+from decube.parts.jobs.notifications.errors import ReceiverRefuses
+from decube.parts.jobs.notifications.sender import PAUSES, NotificationSender
+from decube.parts.jobs.notifications.webhooks import Poster
+from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, outbox_writes
 from decube.parts.jobs.types import Notification
 from decube.store.types import RangeRequest, Txn
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
     from decube.kit.errors import DecubeError
-    from decube.parts.jobs.notifications.posting import Target
+    from decube.parts.jobs.definitions.webhook_urls import Target
     from decube.parts.jobs.runs.types import Run
     from decube.store.protocol import Store
 

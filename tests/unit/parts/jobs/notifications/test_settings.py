@@ -11,7 +11,7 @@ from tests.unit.parts.jobs.notifications.runs import ended_run
 
 from decube.config.load import load
 from decube.kit.errors import Invalid
-from decube.parts.jobs.notifications.configured import delivery_of
+from decube.parts.jobs.notifications.delivery import delivery_of
 from decube.parts.jobs.types import Notification
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -11,9 +11,8 @@ from tests.support.stores import embedded
 from decube.model.metadata import ObjectMeta
 from decube.objects.codec import Codec
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.runs.batches import BATCH_MAX
 from decube.parts.jobs.runs.history import History, RunQuery
-from decube.parts.jobs.runs.rows import FINISHED
+from decube.parts.jobs.runs.storage import BATCH_MAX, FINISHED
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.store.delegating import DelegatingStore
 from decube.store.types import Put, Txn

@@ -17,18 +17,15 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict
 from decube.model.names import Namespace
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.definitions.rules import LIMITS_MAX
+from decube.parts.jobs.definitions.catalog import Catalogue
+from decube.parts.jobs.definitions.secrets import SecretKeys, Secrets
 from decube.parts.jobs.definitions.service import Jobs
-from decube.parts.jobs.dispatch.environment import Environments
-from decube.parts.jobs.notifications.rules import RECEIVERS_MAX
-from decube.parts.jobs.runs.batches import BATCH_MAX
-from decube.parts.jobs.runs.catalogue import Catalogue
-from decube.parts.jobs.runs.requests import RunRequest
-from decube.parts.jobs.runs.rows import RUNS, Change, RunRows
+from decube.parts.jobs.definitions.validation import LIMITS_MAX, RECEIVERS_MAX
+from decube.parts.jobs.runs.dispatch.environment import Environments
 from decube.parts.jobs.runs.service import Runs
 from decube.parts.jobs.runs.states import delayed
-from decube.parts.jobs.secrets.keys import SecretKeys
-from decube.parts.jobs.secrets.service import Secrets
+from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, Change, RunRows
+from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName
 from decube.store.types import RangeRequest
 

@@ -20,11 +20,9 @@ from decube.kit.ids import SequentialIds
 from decube.model.names import Name
 from decube.objects.objects import Objects
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.schedules.runs import Arguments
+from decube.parts.jobs.schedules.launcher import ScheduleTimer, Starter
 from decube.parts.jobs.schedules.service import Schedules
-from decube.parts.jobs.schedules.starting import Starter
-from decube.parts.jobs.schedules.tasks.timer import ScheduleTimer
-from decube.parts.jobs.schedules.types import SCHEDULES
+from decube.parts.jobs.schedules.types import SCHEDULES, Arguments
 from decube.store.types import Txn
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from tests.support.stores import embedded
 from tests.support.waiting import WAIT_S_MAX
 from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 
-from decube.parts.jobs.schedules.api.operations import SCHEDULE_ROUTES
-from decube.parts.jobs.schedules.api.rest import ScheduleRoutes
+from decube.parts.jobs.api.rest.schedule_operations import SCHEDULE_ROUTES
+from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
 from decube.serving.part import Part
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
 from decube.serving.rest.routes import RestRoutes, RestStreams

@@ -14,16 +14,15 @@ from decube.access.users import User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Denied
 from decube.objects.unreadable import UnreadableRows
+from decube.parts.jobs.definitions.catalog import Catalogue
+from decube.parts.jobs.definitions.secrets import SecretKeys, Secrets
 from decube.parts.jobs.definitions.service import Jobs
-from decube.parts.jobs.notifications.outbox import OUTBOX_KEYS
-from decube.parts.jobs.runs.catalogue import Catalogue
-from decube.parts.jobs.runs.rows import RunRows
-from decube.parts.jobs.runs.scheduled import RunsForSchedules
+from decube.parts.jobs.runs.outbox import OUTBOX_KEYS
 from decube.parts.jobs.runs.service import Runs
+from decube.parts.jobs.runs.storage import RunRows
+from decube.parts.jobs.schedules.launcher import Starter
+from decube.parts.jobs.schedules.runs import RunsForSchedules
 from decube.parts.jobs.schedules.service import ScheduleChange, Schedules
-from decube.parts.jobs.schedules.starting import Starter
-from decube.parts.jobs.secrets.keys import SecretKeys
-from decube.parts.jobs.secrets.service import Secrets
 from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter
 from decube.store.types import RangeRequest
 
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from decube.parts.jobs.dispatch.dispatcher import Dispatcher
+    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.types import Run
 
 

@@ -8,8 +8,8 @@ import pytest
 from tests.unit.parts.jobs.schedules.conftest import ADA, BOB
 
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
-from decube.parts.jobs.schedules.due import due_time
 from decube.parts.jobs.schedules.service import ScheduleChange
+from decube.parts.jobs.schedules.types import due_time
 
 if TYPE_CHECKING:
     from tests.unit.parts.jobs.schedules.conftest import Scene

@@ -1,0 +1,107 @@
+"""The server of commands about jobs, and their credentials.
+
+The address comes from `--address` or `DECUBE_ADDRESS`, else from Octavius' client file or its
+variable `CP_HOST`. On this machine, the server's owner needs no token, but one that the user gives
+is always the one that is sent.
+"""
+
+import os
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from decube.cli.failures import report
+from decube.cli.options import TIMEOUT_DEFAULT, Node
+from decube.client.local_token import with_local_token
+from decube.client.rest import DEFAULT_ADDRESS, RestClient
+from decube.client.tokens import file_of_user, is_given
+from decube.kit.durations import Duration
+from decube.kit.errors import Invalid
+
+FILE_NAME: Final = "octavius_client.yaml"
+OCTAVIUS_FILE: Final = Path("job_data_example/config") / FILE_NAME
+_SECONDS_MAX: Final = 24 * 60 * 60
+
+
+def job_client(node: Node, timeout_s: float = 0.0) -> RestClient:
+    """Return a client for requests about jobs. Raises `Invalid`, and `Unavailable`."""
+    token = ""
+    # Typed text is another object, also if it is the same text.
+    if node.address is DEFAULT_ADDRESS and (octavius := client_settings()):
+        timeout = octavius.timeout if node.timeout is TIMEOUT_DEFAULT else node.timeout
+        node, token = replace(node, address=octavius.address, timeout=timeout), octavius.token
+    client = node.client(timeout_s)
+    if token and not client.token:
+        client.token = token
+        return client
+    return client if is_given(node.token_file) else with_local_token(client)
+
+
+# MERGED Octavius' client file, `octavius_client.yaml`, and its variables.
+# MERGED
+# MERGED     CP_HOST: localhost:8080
+# MERGED     EMAIL_ID: ada@example.com
+# MERGED     ACCESS_TOKEN: ...
+# MERGED     CONNECTION_TIMEOUT_SECS: 10
+# MERGED
+# MERGED Variables of the same names override it. Octavius has the file at a fixed path below the working
+# MERGED directory. That one is read if the user has none.
+
+
+HOST, EMAIL, TOKEN, TIMEOUT = "CP_HOST", "EMAIL_ID", "ACCESS_TOKEN", "CONNECTION_TIMEOUT_SECS"
+
+
+class ClientSettings(NamedTuple):
+    """What a file and the variables say."""
+
+    address: str
+    token: str
+    timeout: Duration
+
+
+def own_file() -> Path:
+    """Return the file that `decube jobs config` writes."""
+    return file_of_user().with_name(FILE_NAME)
+
+
+def client_settings() -> ClientSettings | None:
+    """Return the settings, None without a file and `CP_HOST`. Raises `Invalid`."""
+    file = own_file()
+    if not file.exists():
+        file = OCTAVIUS_FILE
+        if _is_own(file):
+            report(f"using {file}", "`decube jobs config` stores these settings for you")
+        elif not os.environ.get(HOST):
+            return None
+    given = _values_in(file) if file.exists() else {}
+    values = {name: os.environ.get(name) or given.get(name) for name in (HOST, TOKEN, TIMEOUT)}
+    if not values[HOST]:
+        raise Invalid(f"mandatory config {HOST} is missing in {file}", field=HOST)
+    return ClientSettings(
+        str(values[HOST]), str(values[TOKEN] or "").strip(), _timeout_in(values[TIMEOUT])
+    )
+
+
+def _is_own(file: Path) -> bool:
+    """Return whether the user wrote a file: another one could name any server."""
+    try:
+        return file.stat().st_uid == os.geteuid()
+    except OSError:
+        return False
+
+
+def _values_in(file: Path) -> dict[str, Any]:
+    from decube.cli.documents import read_documents
+
+    name, documents = read_documents(file)
+    if len(documents) != 1 or not isinstance(documents[0], dict):
+        raise Invalid(f"{name} has no settings: write {HOST}: localhost:8080", field="file")
+    return {str(key).upper(): value for key, value in documents[0].items()}
+
+
+def _timeout_in(value: object) -> Duration:
+    """Return the timeout; Octavius writes 0 for the default one."""
+    text = str(value or 0).strip()
+    if not text.isdecimal() or int(text) > _SECONDS_MAX:
+        raise Invalid(f'{TIMEOUT} "{text}" is not a number of seconds', field=TIMEOUT)
+    return Duration.of_seconds(int(text)) if int(text) else TIMEOUT_DEFAULT

@@ -1,0 +1,289 @@
+"""`decube jobs create`, `update` and `delete`."""
+
+import json
+import shlex
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Literal
+
+from cyclopts import Parameter
+
+from decube.cli.failures import exit_code_of, report, report_error
+from decube.cli.jobs.client import job_client
+from decube.cli.jobs.job_files import JobFile, read_jobs
+from decube.cli.jobs.output import JOB
+from decube.cli.nouns import Object
+from decube.cli.options import Node, Output
+from decube.cli.output import OutputFormat, print_line
+from decube.cli.paging import read_list
+from decube.cli.table import in_one_line, print_table
+from decube.client.rest import JOBS, SCHEDULES, RestClient
+from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, system_reason
+
+
+def create(*, job_path: JobFile, node: Node = Node(), output: Output = "table") -> int:
+    """Publish the jobs of a file. Exit code 4 if one exists.
+
+    The file is Octavius' metadata.json, or the same as YAML. A job has a `command`,
+    a list of words, an `image_name`, or both.
+
+    For example:
+
+        decube jobs create --job-path metadata.json
+        decube jobs create -f hello.yaml
+    """
+    if output == "table":
+        print_line("Creating a new job.")
+    return _publish(job_path, "created", node, output)
+
+
+def update(*, job_path: JobFile, node: Node = Node(), output: Output = "table") -> int:
+    """Replace the definitions of jobs by those of a file. Exit code 3 if one does not exist.
+
+    Fields that are not in the file get their defaults. Runs that exist keep the old
+    definition. With a `resource_version` in the file, only that version is replaced,
+    else exit code 5.
+
+    For example:
+
+        decube jobs update -f hello.yaml
+        decube jobs describe hello -o yaml | sed s/old/new/ | decube jobs update -f -
+    """
+    return _publish(job_path, "updated", node, output)
+
+
+def _publish(
+    file: JobFile, verb: Literal["created", "updated"], node: Node, output: OutputFormat
+) -> int:
+    """Send each job of a file; one that fails does not stop the others."""
+    jobs = read_jobs(file)
+    client = job_client(node)
+    codes = []
+    for job in jobs:
+        try:
+            with job.named_in_errors():
+                stored = _send(client, job.job, verb)
+        except AlreadyExists as error:
+            report(error.message, "`decube jobs update` replaces its definition")
+            codes.append(exit_code_of(error))
+            continue
+        except (Conflict, Invalid, NotFound) as error:
+            codes.append(report_error(error))
+            continue
+        if output == "table":
+            print_line(f"{stored['name']} job {verb}")
+        else:
+            if output == "yaml" and len(jobs) > 1:
+                print_line("---")
+            JOB.print_one(stored, output)
+    return codes[0] if codes else 0
+
+
+def _send(client: RestClient, job: Object, verb: Literal["created", "updated"]) -> Object:
+    if verb == "created":
+        answer = client.call("POST", JOBS, body=job)
+    else:
+        answer = client.call("PUT", JOB.path(job["name"]), body=job)
+    stored: Object = answer["job"]
+    return stored
+
+
+def _schedules_of(client: RestClient, job: str) -> list[str]:
+    """Return the names of the schedules that run a job, none if the user may not list them."""
+    try:
+        schedules = read_list(client, SCHEDULES, {}).items
+    except Denied:
+        return []
+    return [schedule["name"] for schedule in schedules if schedule["job"] == job]
+
+
+def delete(
+    *names: str,
+    ignore_not_found: Annotated[
+        bool, Parameter(negative=(), help="Succeed also if a job does not exist.")
+    ] = False,
+    node: Node = Node(),
+    output: Output = "table",
+) -> None:
+    """Delete jobs with their secrets. Exit code 3 if one does not exist.
+
+    Runs that exist continue; one that still needs a secret of the job fails.
+    Schedules of a deleted job stay, and are named.
+
+    For example:
+
+        decube jobs delete hello
+    """
+    identities = JOB.parse_all(names)
+    client = job_client(node)
+
+    def delete_one(name: str) -> bool:
+        is_deleted = bool(client.call("DELETE", JOB.path(name))["deleted"])
+        if is_deleted and (left := _schedules_of(client, name)):
+            report(
+                f"job {name} is deleted, but still has schedules: {', '.join(left)}",
+                f"`decube jobs schedule remove {' '.join(left)}` deletes them",
+            )
+        return is_deleted
+
+    JOB.delete_each(identities, delete_one, ignore_not_found=ignore_not_found, output=output)
+
+
+# MERGED `decube jobs list` and `describe`.
+
+
+def list_jobs(
+    *,
+    long: Annotated[
+        bool, Parameter(name=["--long", "-l"], negative=(), help="Also show descriptions.")
+    ] = False,
+    selector: Annotated[str, Parameter(help="By label: team=web,tier in (a,b),!old.")] = "",
+    node: Node = Node(),
+    output: Output = "table",
+) -> None:
+    """List the names of all jobs.
+
+    For example:
+
+        decube jobs list
+        decube jobs list --long --selector team=web
+    """
+    query = {"label_selector": selector} if selector else {}
+    found = read_list(job_client(node), JOBS, query)
+    if output != "table" or long or found.unreadable:
+        JOB.print_listing(found, output)
+        return
+    for job in found.items:
+        print_line(job["name"])
+    if not found.items:
+        print_line("No jobs available")
+
+
+def describe(
+    name: str = "",
+    /,
+    *,
+    job_name: Annotated[str, Parameter(help="The name, as for Octavius.")] = "",
+    node: Node = Node(),
+    output: Output = "table",
+) -> None:
+    """Show a job and its parameters. Exit code 3 if it does not exist.
+
+    For example:
+
+        decube jobs describe hello
+        decube jobs describe --job-name hello -o yaml
+    """
+    if bool(name) == bool(job_name):
+        raise Invalid("name one job: `decube jobs describe NAME`", field="job_name")
+    job = job_client(node).call("GET", JOB.path(name or job_name))["job"]
+    if output != "table":
+        JOB.print_one(job, output)
+        return
+    print_line(f"Job name: {job['name']}")
+    print_line(f"Job Description: {_lines(job['description'])}")
+    for title, value in _facts(job):
+        print_line(f"{title}: {_lines(value)}")
+    parameters = job["env_vars"].get("args") or []
+    if parameters:
+        print_line("Usage with arguments : ")
+        rows = [_row(parameter) for parameter in parameters]
+        print_table(("Argument", "Description", "Is Required", "Values"), rows)
+    required = [f"{each['name']}=..." for each in parameters if each.get("required")]
+    print_line(f"\nRun it with: decube jobs run {' '.join([job['name'], *required])}")
+
+
+def _lines(text: str) -> str:
+    """Return text without the control characters that a terminal would obey."""
+    return "\n".join(in_one_line(line) for line in text.splitlines())
+
+
+def _facts(job: Object) -> Iterator[tuple[str, str]]:
+    secrets = [secret["name"] for secret in job["env_vars"].get("secrets") or ()]
+    for title, value in (
+        ("Image", job["image_name"]),
+        ("Command", shlex.join(job["command"])),
+        ("Secrets", ", ".join(secrets)),
+        ("Authorized groups", ", ".join(job["authorized_groups"])),
+        ("Author", job["author"]),
+        ("Contributors", job["contributors"]),
+        ("Organization", job["organization"]),
+    ):
+        if value:
+            yield title, value
+
+
+def _row(parameter: Object) -> tuple[str, str, str, str]:
+    return (
+        parameter["name"],
+        parameter.get("description") or "-",
+        "YES" if parameter.get("required") else "NO",
+        accepted_by(parameter) or "-",
+    )
+
+
+def accepted_by(parameter: Object) -> str:
+    """Return in words which values a parameter accepts, "" for any text."""
+    kind = parameter.get("type", "string")
+    facts = [] if kind == "string" else [kind]
+    if choices := parameter.get("choices"):
+        facts.append(f"one of {', '.join(choices)}")
+    if pattern := parameter.get("pattern"):
+        facts.append(f"must match {pattern}")
+    if parameter.get("secret"):
+        facts.append("secret")
+    if (default := parameter.get("default")) is not None:
+        facts.append(f"default {default!r}")
+    return "; ".join(facts)
+
+
+# MERGED `decube jobs template`: a file with the parameters of a job, to fill in.
+
+
+def template(
+    name: str,
+    file: Annotated[
+        Path | None, Parameter(help="The new file; without one, the template is printed.")
+    ] = None,
+    /,
+    *,
+    node: Node = Node(),
+) -> None:
+    """Write a YAML file with the parameters of a job, to fill in. Exit code 4 if it exists.
+
+    A parameter without a value is not given to the job.
+
+    For example:
+
+        decube jobs template hello hello-values.yaml
+    """
+    job = job_client(node).call("GET", JOB.path(name))["job"]
+    text = "".join(f"{line}\n" for line in _template_lines(job))
+    if file is None:
+        sys.stdout.write(text)
+        return
+    try:
+        with file.open("x", encoding="utf-8") as created:
+            created.write(text)
+    except FileExistsError as error:
+        raise AlreadyExists(f"{file} exists already: name a new file") from error
+    except OSError as error:
+        raise Invalid(f"cannot write {file}: {system_reason(error)}", field="file") from error
+    print_line(f"{file} written")
+
+
+def _template_lines(job: Object) -> Iterator[str]:
+    yield f"# Parameters of the job {job['name']}. Text that is not a word needs quotes."
+    for parameter in job["env_vars"].get("args") or ():
+        yield ""
+        for line in (parameter.get("description") or "").splitlines():
+            yield f"# {line}".rstrip()
+        facts = ["required"] if parameter.get("required") else []
+        facts += [accepted] if (accepted := accepted_by(parameter)) else []
+        if facts:
+            yield f"# ({'; '.join(facts)})"
+        default = parameter.get("default")
+        # JSON texts are YAML texts.
+        value = "" if default is None else f" {json.dumps(default, ensure_ascii=False)}"
+        yield f"{parameter['name']}:{value}"

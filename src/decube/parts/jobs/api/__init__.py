@@ -1,0 +1,1 @@
+"""The APIs of jobs: REST, gRPC, and the authentication that both share."""

@@ -1,0 +1,285 @@
+"""`proto.DeCubeJobService` on the gRPC port."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
+from google.protobuf import json_format
+
+from decube.access.permissions import Permission
+from decube.kit.errors import Invalid
+from decube.kit.offload import offload
+from decube.model.names import shown
+from decube.parts.jobs.api.rest.executors import executor_view_of
+from decube.parts.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of
+from decube.parts.jobs.api.rest.schedules import NEXT_TIMES, schedule_view_of
+from decube.parts.jobs.runs.history import RunQuery
+from decube.parts.jobs.schedules.service import ScheduleChange
+from decube.pb.decube import jobs_pb2 as pb
+from decube.serving.part import GrpcCall
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Sequence
+
+    from google.protobuf.message import Message
+
+    from decube.access.permissions import Verb
+    from decube.parts.jobs.api.services import JobServices
+    from decube.parts.jobs.runs.types import Run
+    from decube.parts.jobs.schedules.types import Schedule
+    from decube.serving.caller import Caller
+    from decube.serving.part import CallWithCaller, Stream
+
+_SERVICE: Final = "proto.DeCubeJobService"
+_COUNT_MAX: Final = 1 << 53
+M = TypeVar("M", bound="Message")
+S = TypeVar("S", bound=msgspec.Struct)
+_BYTES_PER_UNIT = 100
+
+
+def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
+    """Return the RPCs of `DeCubeJobService` by method name, each with its permission."""
+
+    def call(run: CallWithCaller | Stream, verb: Verb, resource: str, name: str = "") -> GrpcCall:
+        return GrpcCall(run=run, permission=Permission(verb, resource), name=name, gets_caller=True)
+
+    runs, schedules = RunCalls(services), ScheduleCalls(services)
+    calls = {
+        "CreateRun": call(runs.create_run, "create", "runs"),
+        "GetRun": call(runs.get_run, "get", "runs", "id"),
+        "ListRuns": call(runs.list_runs, "list", "runs"),
+        "CancelRun": call(runs.cancel_run, "update", "runs", "id"),
+        "RetryRun": call(runs.retry_run, "create", "runs"),
+        "ReadLog": call(runs.read_log, "get", "runs/log", "id"),
+        "ListExecutors": call(runs.list_executors, "list", "executors"),
+        "CreateSchedule": call(schedules.create_schedule, "create", "schedules"),
+        "GetSchedule": call(schedules.get_schedule, "get", "schedules", "name"),
+        "ListSchedules": call(schedules.list_schedules, "list", "schedules"),
+        "UpdateSchedule": call(schedules.update_schedule, "update", "schedules", "schedule.name"),
+        "DeleteSchedule": call(schedules.delete_schedule, "delete", "schedules", "name"),
+        "PauseSchedule": call(schedules.pause_schedule, "update", "schedules", "name"),
+        "ResumeSchedule": call(schedules.resume_schedule, "update", "schedules", "name"),
+        "TriggerSchedule": call(schedules.trigger_schedule, "create", "runs"),
+    }
+    return {f"{_SERVICE}/{name}": declared for name, declared in calls.items()}
+
+
+# MERGED The calls about runs, their logs, and executors.
+
+
+class RunCalls:
+    """Translates between messages and the operations on runs."""
+
+    def __init__(self, services: JobServices) -> None:
+        self._services = services
+        self._user_of = services.access.caller_of
+        self._runs = services.runs
+
+    async def create_run(self, request: pb.CreateRunRequest, caller: Caller) -> pb.RunResponse:
+        """Queue a run."""
+        user = self._user_of(caller)
+        creation = await read_message(request, RunCreation)
+        return self._response(await self._runs.queue(user, creation.request()))
+
+    async def get_run(self, request: pb.GetRunRequest, caller: Caller) -> pb.RunResponse:
+        """Read a run, after it has finished or after some seconds."""
+        self._user_of(caller)
+        if not 0 <= request.wait_seconds <= WAIT_S_MAX:
+            raise Invalid(f"wait_seconds is not between 0 and {WAIT_S_MAX}", field="wait_seconds")
+        if request.wait_seconds:
+            dispatcher = self._services.dispatcher
+            await dispatcher.wait_until_finished(request.id, request.wait_seconds)
+            await caller.recheck()
+        return self._response(await self._runs.get(request.id))
+
+    async def list_runs(self, request: pb.ListRunsRequest, caller: Caller) -> pb.ListRunsResponse:
+        """Read a page of runs."""
+        self._user_of(caller)
+        _check_count("limit", request.limit)
+        query = RunQuery(
+            job=request.job,
+            user=request.user,
+            state=request.state.upper(),
+            schedule=request.schedule,
+            limit=request.limit,
+            before=request.continuation_token,
+        )
+        page = await self._services.history.list(query)
+        return pb.ListRunsResponse(
+            runs=[self._message(run) for run in page.runs],
+            next_continuation_token=page.before,
+        )
+
+    async def cancel_run(self, request: pb.CancelRunRequest, caller: Caller) -> pb.RunResponse:
+        """Cancel a run."""
+        return self._response(await self._runs.cancel(request.id, self._user_of(caller)))
+
+    async def retry_run(self, request: pb.RetryRunRequest, caller: Caller) -> pb.RunResponse:
+        """Queue a finished run again."""
+        return self._response(await self._runs.retry(request.id, self._user_of(caller)))
+
+    async def read_log(
+        self, request: pb.ReadLogRequest, caller: Caller
+    ) -> AsyncIterator[pb.LogPiece]:
+        """Send a log, also while it grows."""
+        self._user_of(caller)
+        for field in ("attempt", "offset", "tail"):
+            _check_count(field, getattr(request, field))
+        reading = self._services.logs.reading
+        log = (await reading.choose(request.id, request.attempt)).id
+        offset = request.offset
+        if request.HasField("tail"):
+            offset = await reading.offset_of_tail(log, request.tail)
+        if request.follow:
+            pieces = reading.follow(log, offset)
+        else:
+            pieces = reading.pieces(log, offset, (await reading.state(log)).size)
+        async for piece in pieces:
+            yield pb.LogPiece(content=piece, offset=offset, attempt=log.attempt)
+            offset += len(piece)
+
+    async def list_executors(
+        self, _request: pb.ListExecutorsRequest, caller: Caller
+    ) -> pb.ListExecutorsResponse:
+        """List the connected executors."""
+        self._user_of(caller)
+        executors = self._services.dispatcher.executors()
+        return pb.ListExecutorsResponse(
+            executors=[message_of(executor_view_of(*one), pb.Executor) for one in executors]
+        )
+
+    def _response(self, run: Run) -> pb.RunResponse:
+        return pb.RunResponse(run=self._message(run))
+
+    def _message(self, run: Run) -> pb.Run:
+        return message_of(run_view_of(self._services.dispatcher.explained(run)), pb.Run)
+
+
+def _check_count(field: str, value: int) -> None:
+    if not 0 <= value <= _COUNT_MAX:
+        raise Invalid(f"{field} is not between 0 and {_COUNT_MAX}", field=field)
+
+
+# MERGED The calls about schedules.
+
+
+class ScheduleCalls:
+    """Translates between messages and the operations on schedules."""
+
+    def __init__(self, services: JobServices) -> None:
+        self._user_of = services.access.caller_of
+        self._schedules = services.schedules
+
+    async def create_schedule(
+        self, request: pb.CreateScheduleRequest, caller: Caller
+    ) -> pb.ScheduleResponse:
+        """Create a schedule."""
+        user = self._user_of(caller)
+        change = await read_message(request.schedule, ScheduleChange)
+        return self._response(await self._schedules.create(request.schedule.name, change, user))
+
+    async def get_schedule(
+        self, request: pb.GetScheduleRequest, caller: Caller
+    ) -> pb.ScheduleResponse:
+        """Read a schedule."""
+        self._user_of(caller)
+        return self._response(await self._schedules.get(request.name))
+
+    async def list_schedules(
+        self, request: pb.ListSchedulesRequest, caller: Caller
+    ) -> pb.ListSchedulesResponse:
+        """Read a page of schedules, each with its next time."""
+        self._user_of(caller)
+        if request.limit < 0:
+            raise Invalid("limit must not be negative", field="limit")
+        page = await self._schedules.list(request.limit, request.continuation_token)
+        response = pb.ListSchedulesResponse(
+            next_continuation_token=page.continue_token, unreadable=page.unreadable
+        )
+        for schedule in page.items:
+            response.schedules.append(self._message(schedule, 1))
+            await asyncio.sleep(0)  # the next times of many schedules take a while
+        return response
+
+    async def update_schedule(
+        self, request: pb.UpdateScheduleRequest, caller: Caller
+    ) -> pb.ScheduleResponse:
+        """Change fields of a schedule."""
+        user = self._user_of(caller)
+        change = await read_message(request.schedule, ScheduleChange, request.update_mask.paths)
+        return self._response(await self._schedules.update(request.schedule.name, change, user))
+
+    async def delete_schedule(
+        self, request: pb.DeleteScheduleRequest, caller: Caller
+    ) -> pb.DeleteScheduleResponse:
+        """Delete a schedule."""
+        self._user_of(caller)
+        return pb.DeleteScheduleResponse(deleted=await self._schedules.delete(request.name))
+
+    async def pause_schedule(
+        self, request: pb.PauseScheduleRequest, caller: Caller
+    ) -> pb.ScheduleResponse:
+        """Start no runs until the schedule is resumed."""
+        self._user_of(caller)
+        return self._response(await self._schedules.set_paused(request.name, paused=True))
+
+    async def resume_schedule(
+        self, request: pb.ResumeScheduleRequest, caller: Caller
+    ) -> pb.ScheduleResponse:
+        """Start runs again."""
+        self._user_of(caller)
+        return self._response(await self._schedules.set_paused(request.name, paused=False))
+
+    async def trigger_schedule(
+        self, request: pb.TriggerScheduleRequest, caller: Caller
+    ) -> pb.TriggerScheduleResponse:
+        """Start a run now."""
+        user = self._user_of(caller)
+        return pb.TriggerScheduleResponse(id=await self._schedules.trigger(request.name, user))
+
+    def _response(self, schedule: Schedule) -> pb.ScheduleResponse:
+        return pb.ScheduleResponse(schedule=self._message(schedule, NEXT_TIMES))
+
+    def _message(self, schedule: Schedule, times: int) -> pb.Schedule:
+        view = schedule_view_of(schedule, self._schedules.next_times(schedule, times))
+        return message_of(view, pb.Schedule)
+
+
+# MERGED Converts between messages and the bodies of REST, whose fields have the same names.
+
+
+def message_of(body: msgspec.Struct, kind: type[M]) -> M:
+    """Return a body as a message."""
+    return json_format.ParseDict(msgspec.to_builtins(body), kind())
+
+
+async def read_message(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+    """Return `body_of` a message, which is computed in a thread if the message is large."""
+    return await offload(message.ByteSize() // _BYTES_PER_UNIT, body_of, message, shape, paths)
+
+
+def body_of(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+    """Return the fields that a body has, too: those in `paths`, or all that are not empty.
+
+    Raises `Invalid`.
+    """
+    known = shape.__struct_fields__
+    for path in paths:
+        if path not in known:
+            raise Invalid(
+                f"update_mask names {shown(path)}: known are {', '.join(known)}",
+                field="update_mask",
+            )
+    fields = json_format.MessageToDict(
+        message,
+        preserving_proto_field_name=True,
+        always_print_fields_with_no_presence=bool(paths),
+    )
+    wanted = {name: fields[name] for name in paths or known if name in fields}
+    try:
+        return msgspec.convert(wanted, shape, strict=False)
+    except msgspec.ValidationError as error:
+        text = str(error)
+        raise Invalid(f"{text[:1].lower()}{text[1:]}") from error

@@ -1,1 +1,0 @@
-"""`proto.DeCubeJobService`: runs, logs, executors and schedules over gRPC."""

@@ -1,0 +1,1 @@
+"""Compatibility with the APIs of two earlier job runners: Octavius (gRPC) and Proctor (HTTP)."""

@@ -1,0 +1,127 @@
+"""The calls of Octavius' clients: publish, describe, list and run jobs, and read their output."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import AlreadyExists, Invalid, NotFound
+from decube.model.names import shown
+from decube.parts.jobs.runs.types import RunRequest
+from decube.parts.jobs.types import EnvVars, JobSpec, Parameter, SecretName
+from decube.pb.octavius import octavius_pb2 as pb
+
+if TYPE_CHECKING:
+    from decube.parts.jobs.api.local_access import LocalAccess
+    from decube.parts.jobs.definitions.service import Jobs
+    from decube.parts.jobs.logs.service import Logs
+    from decube.parts.jobs.runs.service import Runs
+    from decube.parts.jobs.types import Job
+    from decube.serving.caller import Caller
+
+LOG_BYTES_MAX: Final = 3 << 20
+"""Octavius' client accepts messages of 4 MiB."""
+_TEXTS: Final = ("description", "image_name", "author", "contributors", "organization")
+
+
+class ClientCalls:
+    """Translates between messages and the operations on jobs and runs."""
+
+    def __init__(self, access: LocalAccess, jobs: Jobs, runs: Runs, logs: Logs) -> None:
+        self._access = access
+        self._jobs = jobs
+        self._runs = runs
+        self._logs = logs
+
+    async def post(self, request: pb.RequestToPostMetadata, caller: Caller) -> pb.MetadataName:
+        """Publish a job."""
+        self._access.caller_of(caller)
+        name = request.metadata.name
+        try:
+            await self._jobs.create(name, _spec_of(request.metadata), {})
+        except AlreadyExists as error:
+            raise AlreadyExists(
+                "in etcd database: key already present", resource_version=error.resource_version
+            ) from error
+        return pb.MetadataName(name=name)
+
+    async def describe(self, request: pb.RequestToDescribe, caller: Caller) -> pb.Metadata:
+        """Read a job."""
+        self._access.caller_of(caller)
+        return _metadata_of(await self._job(request.job_name))
+
+    async def list(self, _request: pb.RequestToGetJobList, caller: Caller) -> pb.JobList:
+        """List the names of all jobs."""
+        self._access.caller_of(caller)
+        names: list[str] = []
+        token = ""
+        while True:
+            page = await self._jobs.list(continue_token=token)
+            names += [job.metadata.name for job in page.items]
+            token = page.continue_token
+            if not token:
+                return pb.JobList(jobs=names)
+
+    async def execute(self, request: pb.RequestToExecute, caller: Caller) -> pb.Response:
+        """Queue a run, and return its id."""
+        user = self._access.caller_of(caller)
+        await self._job(request.job_name)
+        wanted = RunRequest(job=request.job_name, arguments=dict(request.job_data))
+        try:
+            run = await self._runs.queue(user, wanted)
+        except Invalid as error:
+            raise Invalid(
+                f"job data not as per metadata: {error.message}", field=error.field
+            ) from error
+        return pb.Response(status=run.metadata.name)
+
+    async def logs(self, request: pb.RequestToGetLogs, caller: Caller) -> pb.Log:
+        """Read the output so far; only its end if it is longer than a message can be."""
+        self._access.caller_of(caller)
+        reading = self._logs.reading
+        log = (await reading.choose(request.job_name)).id
+        size = (await reading.state(log)).size
+        start = max(0, size - LOG_BYTES_MAX)
+        content = b"".join([piece async for piece in reading.pieces(log, start, size)])
+        text = content.decode(errors="ignore")
+        if start:
+            text = f"[DeCube: the first {start} bytes are left out]\n{text}"
+        return pb.Log(log=text)
+
+    async def _job(self, name: str) -> Job:
+        try:
+            return await self._jobs.get(name)
+        except (NotFound, Invalid) as error:
+            raise NotFound(f"job with {shown(name)[1:-1]} name not found") from error
+
+
+def _spec_of(metadata: pb.Metadata) -> JobSpec:
+    variables = metadata.env_vars
+    return JobSpec(
+        **{name: getattr(metadata, name) for name in _TEXTS},
+        authorized_groups=tuple(metadata.authorized_groups),
+        env_vars=EnvVars(
+            secrets=tuple(SecretName(each.name, each.description) for each in variables.secrets),
+            args=tuple(
+                Parameter(each.name, each.description, each.required) for each in variables.args
+            ),
+        ),
+    )
+
+
+def _metadata_of(job: Job) -> pb.Metadata:
+    spec = job.spec
+    return pb.Metadata(
+        **{name: getattr(spec, name) for name in _TEXTS},
+        name=job.metadata.name,
+        authorized_groups=spec.authorized_groups,
+        env_vars=pb.EnvVars(
+            secrets=[
+                pb.Secret(name=each.name, description=each.description)
+                for each in spec.env_vars.secrets
+            ],
+            args=[
+                pb.Arg(name=each.name, description=each.description, required=each.required)
+                for each in spec.env_vars.args
+            ],
+        ),
+    )

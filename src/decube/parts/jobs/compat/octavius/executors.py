@@ -1,0 +1,178 @@
+"""Octavius' executors as executors of DeCube.
+
+They know neither sessions nor attempts, so this module keeps both for them:
+
+* Any call begins a session, or renews the one that the store has for the executor.
+* The id of a run contains the attempt, from the second one on: `ID-2`. It also keeps the names of
+  Kubernetes jobs apart.
+* A run counts as started when it is handed out, because the first report can take minutes.
+* An executor forgets its jobs when it restarts, and reports nothing about them any more. So the
+  server ends them after their timeout.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from decube.kit.errors import Conflict, Invalid
+from decube.model.timestamps import rfc3339_micro
+from decube.objects.codec import Codec
+from decube.parts.jobs.protocol import AttemptId, Registration, Report, Reports, WorkRequest
+from decube.parts.jobs.runs.dispatch.sessions import CAPACITY_MAX, EXECUTORS, SESSION_OVER
+from decube.parts.jobs.runs.ids import check_run_id
+from decube.parts.jobs.runs.storage import RUNS
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+    from typing import TypeVar
+
+    from decube.kit.clock import Clock
+    from decube.model.names import Name
+    from decube.objects.unreadable import UnreadableRows
+    from decube.parts.jobs.protocol import Assignment
+    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+
+    T = TypeVar("T")
+
+_INSTANCE: Final = "octavius"
+_REGISTRATION: Final = Registration(
+    instance=_INSTANCE, capacity=CAPACITY_MAX, runtime="kubernetes", version="octavius"
+)
+_REFUSED_AT_ONCE_MAX: Final = 20
+_NO_IMAGE: Final = "Octavius' executors run only images, without a command of the job"
+
+
+class OctaviusExecutors:
+    """Asks the dispatcher in the name of Octavius' executors."""
+
+    def __init__(self, dispatcher: Dispatcher, unreadable: UnreadableRows, clock: Clock) -> None:
+        self._dispatcher = dispatcher
+        self._codec = Codec(RUNS, unreadable)
+        self._clock = clock
+        self._opening = asyncio.Lock()
+        self._sessions: dict[str, str] = {}
+
+    async def renew(self, name: Name) -> None:
+        """Keep an executor connected, with its runs, except those after their timeout."""
+
+        async def renewed(session: str) -> None:
+            await self._dispatcher.sessions.renew(name, session)
+            if overdue := tuple(self._overdue(session)):
+                await self._dispatcher.report(name, Reports(session, overdue))
+
+        await self._in_session(name, renewed)
+
+    async def next_run(self, name: Name) -> Assignment | None:
+        """Assign a run and mark it as started; None if there is none for this executor."""
+
+        async def taken(session: str) -> Assignment | None:
+            for _ in range(_REFUSED_AT_ONCE_MAX):
+                wanted = WorkRequest(session=session, free=1, wait_seconds=0)
+                work = await self._dispatcher.work(name, wanted)
+                if not work.assignments:
+                    break
+                run = work.assignments[0]
+                is_possible = bool(run.task.image_name) and not run.task.command
+                if await self._start(name, session, run, is_possible=is_possible) and is_possible:
+                    return run
+            return None
+
+        return await self._in_session(name, taken)
+
+    async def _start(self, name: Name, session: str, run: Assignment, *, is_possible: bool) -> bool:
+        """Report a run as started, or as impossible. Return whether it is still this executor's."""
+        report = Report(
+            run=run.run,
+            attempt=run.attempt,
+            state="RUNNING" if is_possible else "FAILED",
+            started_at=rfc3339_micro(self._clock.now()) if is_possible else "",
+            reason="" if is_possible else _NO_IMAGE,
+        )
+        verdicts = await self._dispatcher.report(name, Reports(session, (report,)))
+        return verdicts.verdicts[0] == "accepted"
+
+    async def report(self, name: Name, report: Report) -> bool:
+        """Store what became of an attempt. Return False if it belongs to others now."""
+
+        async def reported(session: str) -> bool:
+            answer = await self._dispatcher.report(name, Reports(session, (report,)))
+            return answer.verdicts[0] == "accepted"
+
+        return await self._in_session(name, reported)
+
+    def _overdue(self, session: str) -> Iterator[Report]:
+        now = self._clock.now()
+        for entry in self._dispatcher.runs.select("session", session):
+            run = self._codec.decode(entry.row)
+            limit_s = run.spec.task.timeout_seconds
+            if not limit_s or not run.status.started_at:
+                continue
+            if now - datetime.fromisoformat(run.status.started_at) > timedelta(seconds=limit_s):
+                yield Report(
+                    run=run.metadata.name,
+                    attempt=run.status.attempt,
+                    state="TIMED_OUT",
+                    reason="its executor reported no end in time",
+                )
+
+    async def _in_session(self, name: Name, action: Callable[[str], Awaitable[T]]) -> T:
+        """Run an action with the session of an executor, or with a new one if that is over."""
+        session = await self._session(name, over="")
+        try:
+            return await action(session)
+        except Conflict as error:
+            if error.details.get("reason") != SESSION_OVER:
+                raise
+        return await action(await self._session(name, over=session))
+
+    async def _session(self, name: Name, *, over: str) -> str:
+        """Return the latest session that is not `over`, or a new one."""
+        cache = self._dispatcher.sessions.cache
+        async with self._opening:
+            session = self._sessions.get(name, "")
+            if session in ("", over):
+                # After a restart, or if the executor also uses another server.
+                await cache.wait_until_loaded()
+                entry = cache.get(EXECUTORS.checked_key("", name))
+                if entry is not None and entry.view.spec.instance == _INSTANCE:
+                    session = entry.view.status.session
+            if session in ("", over):
+                registration = replace(_REGISTRATION, resumed=await self._restored(name))
+                session = (await self._dispatcher.register(name, registration)).session
+            self._sessions[name] = session
+            return session
+
+    async def _restored(self, name: Name) -> tuple[AttemptId, ...]:
+        """Return the attempts that continue after a rollback, although nobody can be asked.
+
+        One in doubt may have ended, so it needs a timeout that starts no retry.
+        """
+        await self._dispatcher.runs.wait_until_loaded()
+        runs = [
+            self._codec.decode_or_report(entry.row)
+            for entry in self._dispatcher.runs.entries()
+            if entry.view.status.is_restored and entry.view.status.executor == name
+        ]
+        return tuple(
+            AttemptId(run.metadata.name, run.status.attempt)
+            for run in filter(None, runs)
+            if not run.status.is_in_doubt
+            or (run.spec.task.timeout_seconds and not run.spec.task.retries.max)
+        )
+
+
+def job_id_of(run: Assignment) -> str:
+    """Return the id of a run for Octavius."""
+    return run.run if run.attempt == 1 else f"{run.run}-{run.attempt}"
+
+
+def read_job_id(text: str) -> AttemptId:
+    """Read an id that `job_id_of` made. Raises `Invalid`."""
+    run, dash, number = text.partition("-")
+    if dash and not (number.isascii() and number.isdigit() and len(number) < 10):  # noqa: PLR2004
+        raise Invalid("jobID is not the id of a run", field="jobID")
+    return AttemptId(check_run_id(run), int(number) if dash else 1)

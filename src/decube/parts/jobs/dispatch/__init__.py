@@ -1,1 +1,0 @@
-"""Gives waiting runs to executors."""

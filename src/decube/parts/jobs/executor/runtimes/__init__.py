@@ -1,0 +1,1 @@
+"""The runtimes in which an executor runs jobs: process, containerd, Kubernetes and simulated."""

@@ -1,0 +1,192 @@
+"""Jobs in containers on this machine, by containerd or another runtime that speaks the CRI."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import TYPE_CHECKING, Final
+
+from decube.containers.client import ContainerRuntime
+from decube.containers.logs import LogFile, LogWatcher
+from decube.containers.types import ContainerConfig, SandboxConfig
+from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+    from pathlib import Path
+
+    from decube.parts.jobs.executor.supervisor.protocol import StartFields
+
+    from decube.containers.logs import LogWatch
+    from decube.containers.types import ContainerExit
+
+_OWNER: Final = "decube-executor"
+_ATTEMPT: Final = "decube-attempt"
+"""Labels of pods: the instance of their executor, and their attempt."""
+_LOG: Final = "log"
+_CHECK_S: Final = 5.0
+"""The time after which a silent container is asked whether it runs."""
+_POLLS: Final = BackoffPolicy(initial_s=0.005, max_s=_CHECK_S)
+_POLLS_MAX: Final = 10
+_TAGGED: Final = re.compile(r":[^/]+$|@")
+_REPEATED: Final = re.compile(r'failed to (?:pull and unpack image|resolve reference) "[^"]*": ')
+
+
+class ContainerPods:
+    """The pods of one executor. `socket` is that of the runtime."""
+
+    def __init__(self, socket: Path, owner: str, *, uses_host_network: bool) -> None:
+        self.uses_host_network = uses_host_network
+        self.owner = owner
+        self.runtime = ContainerRuntime(socket)
+        self.changes = LogWatcher()
+        self._socket = socket
+
+    async def open(self) -> None:
+        """Check the runtime, and remove the pods of a killed guard."""
+        try:
+            problems = await self.runtime.failed_conditions()
+        except Unavailable as error:
+            raise Unavailable(
+                f"containerd does not answer at {self._socket}: {error.message}",
+                hint="start it, or give its socket with --containerd",
+            ) from error
+        except Unimplemented as error:
+            raise Unavailable(
+                f"containerd at {self._socket} does not speak the CRI",
+                hint='remove "cri" from disabled_plugins in /etc/containerd/config.toml, and '
+                "restart containerd",
+            ) from error
+        if "RuntimeReady" in problems:
+            raise Unavailable(
+                f"containerd is not ready: {problems['RuntimeReady']}", hint="see its log"
+            )
+        if "NetworkReady" in problems and not self.uses_host_network:
+            raise Unavailable(
+                f"containerd has no network for containers: {problems['NetworkReady']}",
+                hint="add a CNI configuration to /etc/cni/net.d, or start with --network host",
+            )
+        for pod in await self.runtime.list_sandboxes({_OWNER: self.owner}):
+            await self.runtime.remove_sandbox(pod.id)
+
+    def create(self, fields: StartFields, directory: Path) -> ContainerPod:
+        """Return the pod of an attempt, whose log is in the directory."""
+        return ContainerPod(self, fields, directory)
+
+    async def close(self) -> None:
+        """End the connection."""
+        self.changes.close()
+        await self.runtime.close()
+
+
+class ContainerPod:
+    """A pod with the container of one attempt."""
+
+    def __init__(self, pods: ContainerPods, fields: StartFields, directory: Path) -> None:
+        self._pods = pods
+        self._runtime = pods.runtime
+        self._fields = fields
+        self._directory = directory
+        self._labels = {_OWNER: pods.owner, _ATTEMPT: fields["id"]}
+        self._container_id = ""
+        self._exit: ContainerExit | None = None
+        self._changes: LogWatch | None = None
+
+    async def prepare(self, note: Callable[[str], None]) -> None:
+        """Pull the image if it is absent, or if its tag is `latest`."""
+        image = self._fields["image"]
+        is_present = await self._runtime.images.find(image) is not None
+        if is_present and not _is_latest(image):
+            return
+        note(f"pulling {image}")
+        try:
+            await self._runtime.images.pull(image)
+        except DecubeError as error:
+            reason = _REPEATED.sub("", error.message)
+            if not is_present:
+                raise Internal(f"cannot pull {image}: {reason}") from error
+            note(f"the image that is already here is used, because the pull failed: {reason}")
+
+    async def start(self) -> None:
+        """Start the pod and its container."""
+        fields = self._fields
+        pod = SandboxConfig(
+            namespace="decube-jobs",
+            name=fields["id"].replace(".", "-"),
+            uid=fields["id"],
+            log_directory=self._directory,
+            labels=self._labels,
+            uses_host_network=self._pods.uses_host_network,
+        )
+        container = ContainerConfig(
+            name="job",
+            image=fields["image"],
+            log_name=_LOG,
+            command=tuple(fields["command"]),
+            environment=fields["environment"],
+            memory_bytes=fields["memory_bytes"],
+            cpus=fields["cpus"],
+        )
+        # Before the container, which can end at once.
+        self._changes = self._pods.changes.watch(self._directory)
+        try:
+            pod_id = await self._runtime.run_sandbox(pod)
+            self._container_id = await self._runtime.run_container(pod_id, pod, container)
+        except DecubeError as error:
+            raise Internal(f"cannot start the container: {error.message}") from error
+
+    async def output(self) -> AsyncIterator[bytes]:
+        """Read the log until the container has ended."""
+        log = LogFile(self._directory / _LOG, is_freed=True)
+        changes, polls = self._changes, Backoff(_POLLS)
+        try:
+            while True:
+                has_ended = self._exit is not None
+                while data := log.read():
+                    yield data
+                    await asyncio.sleep(0)
+                if has_ended or changes is None:
+                    return
+                if changes.is_closed:
+                    await polls.pause()
+                    if polls.failures > _POLLS_MAX:  # the runtime was restarted, and writes again
+                        changes.is_closed = False
+                        polls.reset()
+                elif await changes.wait(_CHECK_S) and not changes.is_closed:
+                    continue
+                await self._check()
+        finally:
+            log.close()
+
+    async def _check(self) -> None:
+        try:
+            self._exit = await self._runtime.exit_of(self._container_id)
+        except Unavailable:  # containers run on while their runtime is restarted
+            return
+
+    async def result(self) -> tuple[int, str]:
+        """Return the exit code, and whether the memory was not enough."""
+        if self._exit is None:
+            raise Internal("the result of the container is not known")
+        limit = self._fields["memory_bytes"]
+        reason = f"it used more than its limit of {limit} bytes of memory"
+        return self._exit.code, reason if self._exit.is_out_of_memory else self._exit.message
+
+    async def stop(self, grace_s: float) -> None:
+        """End the container."""
+        await self._runtime.stop_container(self._container_id, grace_s)
+
+    async def remove(self) -> None:
+        """Remove the pod and its log."""
+        if self._changes is not None:
+            self._pods.changes.forget(self._changes)
+            self._changes = None
+        for pod in await self._runtime.list_sandboxes(self._labels):
+            await self._runtime.remove_sandbox(pod.id)
+        (self._directory / _LOG).unlink(missing_ok=True)
+
+
+def _is_latest(image: str) -> bool:
+    """Return whether the name means another image from time to time."""
+    return image.endswith(":latest") or not _TAGGED.search(image)

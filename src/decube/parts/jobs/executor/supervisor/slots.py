@@ -1,0 +1,177 @@
+"""The files of attempts, which a restarted executor settles.
+
+    attempts/N.result    what became of the attempt; `vanished` until it ends
+    attempts/N.log       its masked log, until the server has it
+    work/N/              the job's working directory, emptied when it ends
+
+A slot is used again, because some file systems take milliseconds to delete a file, but microseconds
+to write one. Nothing is synced: after a power loss, an attempt has vanished like its process.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from typing import TYPE_CHECKING, cast
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.parts.jobs.executor.supervisor.protocol import End
+
+
+class Slot:
+    """The files of one attempt at a time."""
+
+    def __init__(self, directory: Path, number: int, owner: tuple[int, int] | None) -> None:
+        """Find or create the files. Raises `OSError`."""
+        self.log = directory / "attempts" / f"{number}.log"
+        self.work = directory / "work" / str(number)
+        self.is_clean = False
+        self.attempt = ""
+        self._result = directory / "attempts" / f"{number}.result"
+        self._owner = owner
+        self._ensure_work()
+
+    def _ensure_work(self) -> None:
+        with contextlib.suppress(FileExistsError):
+            self.work.mkdir(mode=0o700)
+        if self._owner is not None:
+            os.chown(self.work, *self._owner, follow_symlinks=False)
+
+    def write(self, end: End) -> None:
+        """Store what became of the attempt. Raises `OSError`."""
+        self.attempt = end["id"]
+        self._write(json.dumps(end))
+
+    def read(self) -> End | None:
+        """Return what became of the attempt, None if the slot is free."""
+        try:
+            # Later lines are the rest of longer results.
+            line = self._result.read_bytes().partition(b"\n")[0]
+            end = cast("End", json.loads(line)) if line else None
+        except (FileNotFoundError, ValueError):
+            end = None
+        self.attempt = end["id"] if end else ""
+        return end
+
+    def release(self) -> None:
+        """Make the slot free."""
+        self.attempt = ""
+        with contextlib.suppress(OSError):
+            self._write("")
+            os.truncate(self.log, 0)
+
+    def check_work(self) -> bool:
+        """Return whether the working directory is as for a new job."""
+        try:
+            self.is_clean = not os.listdir(self.work)  # noqa: PTH208 - for each job
+        except FileNotFoundError:
+            self._ensure_work()
+            self.is_clean = True
+        except OSError:
+            self.is_clean = False
+        return self.is_clean
+
+    def _write(self, line: str) -> None:
+        file = os.open(self._result, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            os.write(file, f"{line}\n".encode())
+        finally:
+            os.close(file)
+
+    def delete(self) -> None:
+        """Delete the files, when the guard ends."""
+        for file in (self.log, self._result):
+            file.unlink(missing_ok=True)
+        with contextlib.suppress(OSError):
+            self.work.rmdir()
+
+
+class Slots:
+    """All slots of one executor, in its data directory."""
+
+    def __init__(self, directory: Path, owner: tuple[int, int] | None) -> None:
+        """Create the directories, and find existing slots. Raises `OSError`."""
+        (directory / "attempts").mkdir(mode=0o700, exist_ok=True)
+        # Jobs of another user must reach their own directories.
+        (directory / "work").mkdir(mode=0o711, exist_ok=True)
+        self._directory = directory
+        self._owner = owner
+        names = [*(directory / "attempts").iterdir(), *(directory / "work").iterdir()]
+        numbers = {int(path.stem) for path in names if path.stem.isdigit()}
+        self.all = [
+            Slot(directory, number, owner) for number in range(max(numbers, default=-1) + 1)
+        ]
+
+    def take(self) -> Slot:
+        """Return a free slot. Raises `OSError`."""
+        for slot in self.all:
+            if not slot.attempt and slot.is_clean:
+                return slot
+        slot = Slot(self._directory, len(self.all), self._owner)
+        slot.check_work()
+        self.all.append(slot)
+        return slot
+
+    def close(self) -> None:
+        """Delete the free slots."""
+        for slot in self.all:
+            if not slot.attempt:
+                slot.delete()
+
+
+# MERGED The masked log of one attempt on disk, until the server has it.
+
+
+class Budget:
+    """The disk space that all spools of an executor share."""
+
+    def __init__(self, size_bytes: int) -> None:
+        self.left = size_bytes
+
+
+class Spool:
+    """A file that is written up to a limit. The last line then says that the rest is missing."""
+
+    def __init__(self, path: Path, bytes_max: int, budget: Budget) -> None:
+        """Open the empty file. Raises `OSError`."""
+        flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC
+        self._file = os.open(path, flags, 0o600)
+        self._note = f"\n[decube: the log ends at its limit of {bytes_max} bytes]\n".encode()
+        self._bytes_max = max(bytes_max, len(self._note))
+        self._budget = budget
+        self.size = 0
+        self.is_full = False
+
+    def write(self, data: bytes) -> None:
+        """Append the data, or what there is space for."""
+        if self.is_full or not data:
+            return
+        room = self._bytes_max - len(self._note) - self.size
+        if self._budget.left < len(data):
+            self._end(
+                data, 0, b"\n[decube: the log ends here: the executor's disk space is used]\n"
+            )
+        elif len(data) > room:
+            self._end(data, room, self._note)
+        else:
+            self._append(data)
+
+    def _end(self, data: bytes, room: int, note: bytes) -> None:
+        self._append(data[:room] + note)
+        self.is_full = True
+
+    def _append(self, data: bytes) -> None:
+        try:
+            written = os.write(self._file, data)
+        except OSError:  # the disk is full: the job continues without a log
+            written = 0
+        self.is_full = written < len(data)
+        self.size += written
+        self._budget.left -= written
+
+    def close(self) -> None:
+        """Close the file."""
+        os.close(self._file)

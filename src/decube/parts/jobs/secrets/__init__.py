@@ -1,1 +1,0 @@
-"""Secrets of jobs: encrypted in the store, with keys of the keyring."""

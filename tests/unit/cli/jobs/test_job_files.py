@@ -1,0 +1,60 @@
+"""The files of `decube jobs create`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from decube.cli.jobs.job_files import read_jobs
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+JOB = """\
+name: 2026
+description: 2026-01-31
+command: [sleep, 1.10]
+labels: {name: on, zone:}
+max_running_by_label: {name: 1}
+timeout_seconds: 60
+env_vars:
+  args:
+    - {name: count, required: true, type: integer, default: 3, choices: [3, 0x10]}
+    - {name: dry, type: boolean, default: true}
+    - {name: none, default: }
+"""
+
+
+def test_texts_need_no_quotes(tmp_path: Path) -> None:
+    """`default: 3` was refused, although each value is a text."""
+    file = tmp_path / "job.yaml"
+    file.write_text(JOB)
+    ((job, _),) = read_jobs(file)
+    count, dry, none = job.pop("env_vars")["args"]
+    assert job == {
+        "name": "2026",
+        "description": "2026-01-31",
+        "command": ["sleep", "1.10"],
+        "labels": {"name": "on", "zone": None},
+        "max_running_by_label": {"name": 1},
+        "timeout_seconds": 60,
+    }
+    assert (count["required"], count["default"], count["choices"]) == (True, "3", ["3", "0x10"])
+    assert (dry["default"], none["default"]) == ("true", None)
+
+
+def test_json_may_have_numbers_for_texts(tmp_path: Path) -> None:
+    file = tmp_path / "job.json"
+    file.write_text('{"name": "a", "env_vars": {"args": [{"name": "b", "default": 3}]}}')
+    ((job, _),) = read_jobs(file)
+    assert job["env_vars"]["args"][0]["default"] == "3"
+
+
+@pytest.mark.parametrize("text", ["priority: 2026-01-31", "cpus: .inf", "retries: {1: 2}"])
+def test_a_value_that_json_does_not_have_is_refused(tmp_path: Path, text: str) -> None:
+    file = tmp_path / "job.yaml"
+    file.write_text(f"name: a\n{text}\n")
+    with pytest.raises(Invalid, match=text.partition(":")[0]):
+        read_jobs(file)

@@ -1,0 +1,90 @@
+"""What the server does for Octavius' executors, which know neither sessions nor timeouts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.jobs import dispatching
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock, SystemClock
+from decube.kit.errors import Invalid
+from decube.model.metadata import ObjectMeta
+from decube.model.names import Name
+from decube.objects.unreadable import UnreadableRows
+from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors, job_id_of, read_job_id
+from decube.parts.jobs.protocol import Assignment, AttemptId
+from decube.parts.jobs.runs.ids import RunIds
+from decube.parts.jobs.runs.storage import RUNS, RunRows
+from decube.parts.jobs.runs.types import Run, RunSpec
+from decube.parts.jobs.types import Task
+from decube.store.types import Put, RangeRequest, Txn
+
+if TYPE_CHECKING:
+    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+    from decube.store.protocol import Store
+
+EXECUTOR = Name("e1")
+
+
+async def queued(store: Store) -> str:
+    """Queue a run of an image."""
+    run = Run(
+        ObjectMeta(name=RunIds(SystemClock()).new()),
+        RunSpec(job="a", task=Task(image_name="a", timeout_seconds=60)),
+    )
+    key = RUNS.key(run.metadata.namespace, run.metadata.name)
+    value = RunRows(store, UnreadableRows()).codec.encode(run)
+    await store.txn(Txn(success=(Put(key, value),)))
+    return run.metadata.name
+
+
+async def caught_up(store: Store, dispatcher: Dispatcher) -> None:
+    """Wait until the dispatcher knows everything that was written."""
+    revision = (await store.range(RangeRequest(range=RUNS.scope()))).revision
+    await dispatcher.runs.wait_until(revision)
+    await dispatcher.sessions.cache.wait_until(revision)
+
+
+async def test_a_run_without_an_end_is_over_after_its_timeout() -> None:
+    """A restarted executor of Octavius reports nothing about its earlier jobs."""
+    async with embedded() as store, dispatching(store) as dispatcher:
+        run_id = await queued(store)
+        rows = RunRows(store, UnreadableRows())
+        clock = ManualClock(SystemClock().now())
+        executors = OctaviusExecutors(dispatcher, UnreadableRows(), clock)
+        found: Assignment | None = None
+        while found is None:
+            found = await executors.next_run(EXECUTOR)
+        assert found.run == run_id
+        await dispatcher.runs.wait_until(
+            (await store.range(RangeRequest(range=RUNS.scope()))).revision
+        )
+        await executors.renew(EXECUTOR)
+        assert (await rows.get(run_id)).status.state == "RUNNING"
+        await clock.advance(61)
+        await executors.renew(EXECUTOR)
+        assert (await rows.get(run_id)).status.state == "TIMED_OUT"
+
+
+async def test_a_session_that_is_over_is_replaced() -> None:
+    async with embedded() as store, dispatching(store) as dispatcher:
+        executors = OctaviusExecutors(dispatcher, UnreadableRows(), SystemClock())
+        await executors.renew(EXECUTOR)
+        await caught_up(store, dispatcher)
+        ((executor, _),) = dispatcher.executors()
+        await dispatcher.sessions.end(EXECUTOR, executor.status.session)
+        await executors.renew(EXECUTOR)
+
+
+@pytest.mark.parametrize("attempt", [1, 2, 31])
+def test_an_id_of_octavius_has_the_attempt(attempt: int) -> None:
+    run = Assignment(run="1" * 19, attempt=attempt, job="a", task=Task())
+    assert read_job_id(job_id_of(run)) == AttemptId("1" * 19, attempt)
+
+
+@pytest.mark.parametrize("text", ["", "1", "x" * 19, "1" * 19 + "-", "1" * 19 + "-x", "-2"])
+def test_other_ids_are_invalid(text: str) -> None:
+    with pytest.raises(Invalid):
+        read_job_id(text)

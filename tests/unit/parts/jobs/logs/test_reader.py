@@ -1,0 +1,132 @@
+"""Followers get every byte once, from any server, and end with the log or the run."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.job_logs import LOG, RUN, KnownRuns, logs_in, running
+from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
+
+from decube.archives.location.directory import DirectoryLocation
+from decube.kit.clock import ManualClock
+from decube.kit.errors import Conflict, NotFound
+from decube.parts.jobs.logs.run_lookup import RunState
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.parts.jobs.logs.service import Logs
+
+
+@pytest.fixture
+def location(tmp_path: Path) -> DirectoryLocation:
+    return DirectoryLocation(tmp_path)
+
+
+async def followed(logs: Logs, offset: int = 0) -> bytes:
+    async with asyncio.timeout(WAIT_S_MAX):
+        return b"".join([piece async for piece in logs.reading.follow(LOG, offset)])
+
+
+async def test_a_follower_sees_appends_before_they_are_saved(location: DirectoryLocation) -> None:
+    logs = logs_in(location)
+    pieces = logs.reading.follow(LOG, 0)
+    for number in range(3):
+        reading = asyncio.ensure_future(anext(pieces))
+        await asyncio.sleep(0)
+        await logs.appending.append(LOG, number, b"x")
+        assert await reading == b"x"
+
+
+async def test_a_follower_continues_from_its_offset_and_ends_with_the_log(
+    location: DirectoryLocation,
+) -> None:
+    async with running(logs_in(location)) as logs:
+        following = asyncio.create_task(followed(logs, 4))
+        await logs.appending.append(LOG, 0, b"one\ntwo\n")
+        await logs.appending.append(LOG, 8, b"three\n", is_end=True)
+        assert await following == b"two\nthree\n"
+
+
+async def test_an_executor_can_change_the_server_during_a_run(
+    location: DirectoryLocation,
+) -> None:
+    a, b = (logs_in(location, is_shared=True) for _ in range(2))
+    following = [asyncio.create_task(followed(logs)) for logs in (a, b)]
+    await a.appending.append(LOG, 0, b"from a, ")
+    await a.appending.save()
+    await a.appending.append(LOG, 8, b"not saved yet, ")
+    async with running(b):
+        with pytest.raises(Conflict) as refused:
+            await b.appending.append(LOG, 23, b"from b")
+        assert refused.value.details == {"offset": 8}
+        await b.appending.append(LOG, 8, b"not saved yet, from b")
+        await a.appending.save()
+        await b.appending.append(LOG, 29, b", the end", is_end=True)
+    expected = b"from a, not saved yet, from b, the end"
+    assert await asyncio.gather(*following) == [expected, expected]
+
+
+async def test_a_log_is_found_at_the_new_server_of_its_executor(
+    location: DirectoryLocation,
+) -> None:
+    """Until the run ended, users were sent to the earlier server, which had failed."""
+    runs = KnownRuns({str(RUN): RunState(1, is_over=False, server="node-2")})
+    logs = logs_in(location, runs=runs)
+    with pytest.raises(NotFound, match="on server node-2"):
+        await logs.reading.choose(str(RUN))
+    await logs.appending.append(LOG, 0, b"from the beginning")
+    assert (await logs.reading.choose(str(RUN))).id == LOG
+
+
+async def test_an_attempt_that_a_run_never_had_is_not_found(location: DirectoryLocation) -> None:
+    """Its log was empty, as if it had printed nothing."""
+    runs = KnownRuns({str(RUN): RunState(2, is_over=True)})
+    logs = logs_in(location, runs=runs)
+    assert (await logs.reading.choose(str(RUN), 1)).id.attempt == 1
+    with pytest.raises(NotFound, match="ended with attempt 2: it has no attempt 3"):
+        await logs.reading.choose(str(RUN), 3)
+
+
+async def test_a_follower_ends_when_a_lost_run_has_no_end_in_its_log(
+    location: DirectoryLocation,
+) -> None:
+    clock = ManualClock()
+    runs = KnownRuns({str(RUN): RunState(1, is_over=False)})
+    logs = logs_in(location, runs=runs, clock=clock)
+    await logs.appending.append(LOG, 0, b"unfinished")
+    following = asyncio.create_task(followed(logs))
+    for _ in range(4):
+        await wait_until_asleep(clock)
+        await clock.advance(3)
+    assert not following.done()
+    runs[str(RUN)] = RunState(2, is_over=False)
+    while not following.done():
+        await wait_until_asleep(clock)
+        await clock.advance(3)
+        await asyncio.sleep(0)
+    assert await following == b"unfinished"
+
+
+@pytest.mark.parametrize(
+    ("lines", "tail"),
+    [(0, b""), (1, b"last\n"), (2, b"b\nlast\n"), (3, b"a\nb\nlast\n"), (9, b"a\nb\nlast\n")],
+)
+async def test_a_tail_has_the_last_lines(
+    location: DirectoryLocation, lines: int, tail: bytes
+) -> None:
+    logs = logs_in(location)
+    await logs.appending.append(LOG, 0, b"a\nb\nlast\n")
+    offset = await logs.reading.offset_of_tail(LOG, lines)
+    assert await logs.reading.read(LOG, offset) == tail
+
+
+async def test_a_tail_counts_lines_across_pieces(location: DirectoryLocation) -> None:
+    logs = logs_in(location)
+    content = b"".join(b"%d %s\n" % (number, b"x" * 1000) for number in range(1000))
+    await logs.appending.append(LOG, 0, content)
+    await logs.appending.save()
+    offset = await logs.reading.offset_of_tail(LOG, 600)
+    assert content[offset:].startswith(b"400 ")
