@@ -1,4 +1,5 @@
-"""The client of a container runtime such as containerd, by the Container Runtime Interface (CRI).
+"""A client of container runtimes such as containerd, over the Container Runtime Interface (CRI).
 
-It runs pods with containers from images, and reads their logs. Executors and node agents use it.
+It runs sandboxes and containers, manages images and reads container logs. Both the job executor and
+the node agent use it.
 """

@@ -12,9 +12,9 @@ import grpc
 import structlog
 
 from decube.containers.containerd_config import cgroup_parent
-from decube.containers.messages import container_config, pod_config
-from decube.containers.pause_image import add_pod_image, missing_image
-from decube.containers.rpc import CALL_S_MAX, connect, error_of, is_late, response_of
+from decube.containers.messages import container_message, sandbox_message
+from decube.containers.pause_image import import_pause_image, missing_sandbox_image
+from decube.containers.rpc import CALL_S_MAX, connect, error_of, is_deadline_exceeded, response_of
 from decube.containers.types import ContainerExit, ContainerInstance, ContainerStats, Image, Sandbox
 from decube.kit.errors import DecubeError, NotFound
 from decube.pb.cri import runtime_pb2 as pb
@@ -31,122 +31,126 @@ _STATES: Final[Mapping[int, Literal["created", "running", "exited", "unknown"]]]
     pb.CONTAINER_EXITED: "exited",
 }
 
-_USUAL: Final = ("Completed", "Error")
-"""Reasons that only repeat the exit code."""
+_GENERIC_REASONS: Final = ("Completed", "Error")
+"""Termination reasons that add nothing to the exit code."""
 PULL_S_MAX: Final = 1800.0
 _log = structlog.get_logger("decube.containers")
 
 
 class ContainerRuntime:
-    """The runtime of this machine. All methods raise `DecubeError` with the runtime's reason."""
+    """The CRI's runtime service. All methods raise `DecubeError` with the runtime's message."""
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket
         self._channel = connect(socket)
         self._runtime = RuntimeServiceStub(self._channel)
-        self.images = Images(self._channel)
-        self._settings: dict[str, Any] | None = None
+        self.images = ImageClient(self._channel)
+        self._cached_config: dict[str, Any] | None = None
 
     async def close(self) -> None:
-        """End the connection. Containers continue."""
+        """Close the connection. Containers keep running."""
         await self._channel.close()
 
     async def version(self) -> str:
-        """Return name and version of the runtime."""
-        answer = await response_of(self._runtime.Version(pb.VersionRequest(), timeout=CALL_S_MAX))
-        return f"{answer.runtime_name} {answer.runtime_version}"
+        """Return the name and version of the runtime."""
+        response = await response_of(self._runtime.Version(pb.VersionRequest(), timeout=CALL_S_MAX))
+        return f"{response.runtime_name} {response.runtime_version}"
 
     async def failed_conditions(self) -> dict[str, str]:
-        """Return what the runtime misses: `RuntimeReady` or `NetworkReady`, with the reason."""
-        answer = await response_of(self._runtime.Status(pb.StatusRequest(), timeout=CALL_S_MAX))
-        return {one.type: one.message for one in answer.status.conditions if not one.status}
+        """Return the messages of false runtime conditions: `RuntimeReady` or `NetworkReady`."""
+        response = await response_of(self._runtime.Status(pb.StatusRequest(), timeout=CALL_S_MAX))
+        return {
+            condition.type: condition.message
+            for condition in response.status.conditions
+            if not condition.status
+        }
 
     async def config(self) -> dict[str, Any]:
-        """Return what containerd was configured with, as far as it says so."""
+        """Return containerd's CRI configuration from its verbose status, {} for other runtimes."""
         request = pb.StatusRequest(verbose=True)
-        answer = await response_of(self._runtime.Status(request, timeout=CALL_S_MAX))
-        found: dict[str, Any] = json.loads(answer.info.get("config", "{}"))
-        return found
+        response = await response_of(self._runtime.Status(request, timeout=CALL_S_MAX))
+        config: dict[str, Any] = json.loads(response.info.get("config", "{}"))
+        return config
 
     async def sandbox_image(self) -> Image | None:
-        """Return the image with which every pod starts, if it is known."""
+        """Return the sandbox (pause) image, None if it is unknown or not present."""
         name = (await self.config()).get("sandboxImage")
         return await self.images.find(name) if name else None
 
-    async def _missing_image(self) -> str:
-        """Return the name of that image if the runtime lacks it, for example after a long try."""
+    async def _absent_sandbox_image(self) -> str:
+        """Return the name of the sandbox image if it is not present, as after a pull timed out."""
         name: str = (await self.config()).get("sandboxImage", "")
         return "" if not name or await self.images.find(name) else name
 
-    async def run_sandbox(self, pod: SandboxConfig) -> str:
-        """Start a pod without containers, and return its id."""
+    async def run_sandbox(self, sandbox: SandboxConfig) -> str:
+        """Start a sandbox and return its id. Falls back to the built-in pause image."""
         request = pb.RunPodSandboxRequest(
-            config=await self._config_of(pod), runtime_handler=pod.runtime_handler
+            config=await self._sandbox_message(sandbox), runtime_handler=sandbox.runtime_handler
         )
         try:
-            answer = await response_of(self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX))
+            response = await response_of(self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX))
         except DecubeError as error:
-            self._settings = None  # The runtime can have restarted with others.
-            name = missing_image(error.message) or await self._missing_image()
-            if not name or not await add_pod_image(self._socket, name):
+            self._cached_config = None  # The runtime may have restarted with another configuration.
+            name = missing_sandbox_image(error.message) or await self._absent_sandbox_image()
+            if not name or not await import_pause_image(self._socket, name):
                 raise
-            _log.info("pods start with DeCube's own image, as no registry has theirs", image=name)
-            answer = await response_of(self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX))
-        return answer.pod_sandbox_id
+            _log.info("using the built-in pause image: the pull failed", image=name)
+            response = await response_of(self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX))
+        return response.pod_sandbox_id
 
-    async def _config_of(self, pod: SandboxConfig) -> pb.PodSandboxConfig:
-        if self._settings is None:
-            self._settings = await self.config()
-        config = pod_config(pod)
-        if not pod.cgroup_parent:
-            config.linux.cgroup_parent = cgroup_parent(self._settings, pod.runtime_handler)
+    async def _sandbox_message(self, sandbox: SandboxConfig) -> pb.PodSandboxConfig:
+        if self._cached_config is None:
+            self._cached_config = await self.config()
+        config = sandbox_message(sandbox)
+        if not sandbox.cgroup_parent:
+            config.linux.cgroup_parent = cgroup_parent(self._cached_config, sandbox.runtime_handler)
         return config
 
     async def list_sandboxes(self, labels: Mapping[str, str]) -> list[Sandbox]:
-        """Return all pods with these labels, also those that have ended."""
+        """Return the sandboxes with these labels, including stopped ones."""
         request = pb.ListPodSandboxRequest(filter=pb.PodSandboxFilter(label_selector=labels))
-        answer = await response_of(self._runtime.ListPodSandbox(request, timeout=CALL_S_MAX))
+        response = await response_of(self._runtime.ListPodSandbox(request, timeout=CALL_S_MAX))
         return [
             Sandbox(
-                id=pod.id,
-                namespace=pod.metadata.namespace,
-                name=pod.metadata.name,
-                uid=pod.metadata.uid,
-                attempt=pod.metadata.attempt,
-                is_ready=pod.state == pb.SANDBOX_READY,
-                created_ns=pod.created_at,
-                labels=pod.labels,
+                id=sandbox.id,
+                namespace=sandbox.metadata.namespace,
+                name=sandbox.metadata.name,
+                uid=sandbox.metadata.uid,
+                attempt=sandbox.metadata.attempt,
+                is_ready=sandbox.state == pb.SANDBOX_READY,
+                created_ns=sandbox.created_at,
+                labels=sandbox.labels,
             )
-            for pod in answer.items
+            for sandbox in response.items
         ]
 
-    async def sandbox_ips(self, pod_id: str) -> list[str]:
-        """Return the addresses of a pod, none if it has the machine's network."""
-        request = pb.PodSandboxStatusRequest(pod_sandbox_id=pod_id)
-        answer = await response_of(self._runtime.PodSandboxStatus(request, timeout=CALL_S_MAX))
-        network = answer.status.network
-        return [ip for ip in (network.ip, *(one.ip for one in network.additional_ips)) if ip]
+    async def sandbox_ips(self, sandbox_id: str) -> list[str]:
+        """Return the IPs of a sandbox, none if it uses the host network."""
+        request = pb.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
+        response = await response_of(self._runtime.PodSandboxStatus(request, timeout=CALL_S_MAX))
+        network = response.status.network
+        return [ip for ip in (network.ip, *(extra.ip for extra in network.additional_ips)) if ip]
 
-    async def stop_sandbox(self, pod_id: str) -> None:
-        """Kill the containers of a pod, and free its address. Can be repeated."""
-        stop = pb.StopPodSandboxRequest(pod_sandbox_id=pod_id)
-        with suppress(NotFound):  # containerd 1.6 accepts only the removal again
+    async def stop_sandbox(self, sandbox_id: str) -> None:
+        """Kill the containers of a sandbox and release its IPs. Idempotent."""
+        stop = pb.StopPodSandboxRequest(pod_sandbox_id=sandbox_id)
+        with suppress(NotFound):  # In containerd 1.6, only the removal is idempotent.
             await response_of(self._runtime.StopPodSandbox(stop, timeout=CALL_S_MAX))
 
-    async def remove_sandbox(self, pod_id: str) -> None:
-        """Kill the containers of a pod, and remove everything but its logs. Can be repeated."""
-        await self.stop_sandbox(pod_id)
-        remove = pb.RemovePodSandboxRequest(pod_sandbox_id=pod_id)
+    async def remove_sandbox(self, sandbox_id: str) -> None:
+        """Stop and remove a sandbox with its containers, but keep their logs. Idempotent."""
+        await self.stop_sandbox(sandbox_id)
+        remove = pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
         await response_of(self._runtime.RemovePodSandbox(remove, timeout=CALL_S_MAX))
 
     async def create_container(
-        self, pod_id: str, pod: SandboxConfig, container: ContainerConfig
+        self, sandbox_id: str, sandbox: SandboxConfig, container: ContainerConfig
     ) -> str:
-        """Create a container in a pod, and return its id."""
+        """Create a container in a sandbox and return its id."""
         request = pb.CreateContainerRequest(
-            pod_sandbox_id=pod_id,
-            config=container_config(pod, container),
-            sandbox_config=await self._config_of(pod),
+            pod_sandbox_id=sandbox_id,
+            config=container_message(sandbox, container),
+            sandbox_config=await self._sandbox_message(sandbox),
         )
         created = await response_of(self._runtime.CreateContainer(request, timeout=CALL_S_MAX))
         return created.container_id
@@ -157,60 +161,60 @@ class ContainerRuntime:
         await response_of(self._runtime.StartContainer(request, timeout=CALL_S_MAX))
 
     async def run_container(
-        self, pod_id: str, pod: SandboxConfig, container: ContainerConfig
+        self, sandbox_id: str, sandbox: SandboxConfig, container: ContainerConfig
     ) -> str:
-        """Create and start a container in a pod, and return its id."""
-        container_id = await self.create_container(pod_id, pod, container)
+        """Create and start a container in a sandbox, and return its id."""
+        container_id = await self.create_container(sandbox_id, sandbox, container)
         await self.start_container(container_id)
         return container_id
 
     async def stop_container(self, container_id: str, grace_s: float) -> None:
-        """Send the image's stop signal, and kill after the grace. Return when it has ended."""
+        """Send the stop signal, then SIGKILL after the grace period. Return once it has exited."""
         request = pb.StopContainerRequest(container_id=container_id, timeout=round(grace_s))
         await response_of(self._runtime.StopContainer(request, timeout=grace_s + CALL_S_MAX))
 
     async def remove_container(self, container_id: str) -> None:
-        """Remove a container that has ended. Can be repeated."""
+        """Remove an exited container. Idempotent."""
         request = pb.RemoveContainerRequest(container_id=container_id)
         await response_of(self._runtime.RemoveContainer(request, timeout=CALL_S_MAX))
 
     async def list_containers(
         self, labels: Mapping[str, str] | None = None
     ) -> list[ContainerInstance]:
-        """Return all containers with these labels. Only `complete` knows how they ended."""
+        """Return the containers with these labels. `with_status` adds timestamps and exit codes."""
         request = pb.ListContainersRequest(filter=pb.ContainerFilter(label_selector=labels))
-        answer = await response_of(self._runtime.ListContainers(request, timeout=CALL_S_MAX))
+        response = await response_of(self._runtime.ListContainers(request, timeout=CALL_S_MAX))
         return [
             ContainerInstance(
-                id=one.id,
-                pod_id=one.pod_sandbox_id,
-                name=one.metadata.name,
-                attempt=one.metadata.attempt,
-                state=_STATES.get(one.state, "unknown"),
-                annotations=one.annotations,
-                labels=one.labels,
-                created_ns=one.created_at,
-                image_id=one.image_ref,
+                id=container.id,
+                sandbox_id=container.pod_sandbox_id,
+                name=container.metadata.name,
+                attempt=container.metadata.attempt,
+                state=_STATES.get(container.state, "unknown"),
+                annotations=container.annotations,
+                labels=container.labels,
+                created_ns=container.created_at,
+                image_id=container.image_ref,
             )
-            for one in answer.containers
+            for container in response.containers
         ]
 
-    async def with_status(self, run: ContainerInstance) -> ContainerInstance:
-        """Return a container with its times, and how it has ended."""
-        status = await self._status_of(run.id)
+    async def with_status(self, instance: ContainerInstance) -> ContainerInstance:
+        """Return a listed container with the timestamps and exit code of its `ContainerStatus`."""
+        status = await self._status_of(instance.id)
         return replace(
-            run,
+            instance,
             state=_STATES.get(status.state, "unknown"),
             started_ns=status.started_at,
             finished_ns=status.finished_at,
             exit_code=status.exit_code,
-            reason="" if status.reason in _USUAL else status.reason,
+            reason="" if status.reason in _GENERIC_REASONS else status.reason,
             message=status.message,
             image_id=status.image_ref,
         )
 
     async def exit_of(self, container_id: str) -> ContainerExit | None:
-        """Return how a container has ended, None if it runs. Its log is then complete."""
+        """Return how a container exited, None if it has not. After an exit its log is complete."""
         status = await self._status_of(container_id)
         if status.state != pb.CONTAINER_EXITED:
             return None
@@ -218,41 +222,41 @@ class ContainerRuntime:
 
     async def _status_of(self, container_id: str) -> pb.ContainerStatus:
         request = pb.ContainerStatusRequest(container_id=container_id)
-        answer = await response_of(self._runtime.ContainerStatus(request, timeout=CALL_S_MAX))
-        return answer.status
+        response = await response_of(self._runtime.ContainerStatus(request, timeout=CALL_S_MAX))
+        return response.status
 
     async def exec_sync(
         self, container_id: str, command: Sequence[str], timeout_s: float
     ) -> tuple[int, bytes]:
-        """Run a command in a container; return its exit code and output. Too slow is a failure."""
+        """Run a command in a container; return its exit code and output. A timeout is code 1."""
         seconds = max(1, round(timeout_s))
         request = pb.ExecSyncRequest(container_id=container_id, cmd=command, timeout=seconds)
         try:
-            answer = await response_of(
+            response = await response_of(
                 self._runtime.ExecSync(request, timeout=seconds + CALL_S_MAX)
             )
         except DecubeError as error:
-            if not is_late(error):
+            if not is_deadline_exceeded(error):
                 raise
-            return 1, f"the command has not ended within {seconds} s".encode()
-        return answer.exit_code, answer.stdout + answer.stderr
+            return 1, f"the command timed out after {seconds} s".encode()
+        return response.exit_code, response.stdout + response.stderr
 
     async def streaming_url(  # noqa: PLR0913 - the streams
         self,
         container_id: str,
         command: Sequence[str] | None,
         *,
-        has_terminal: bool,
-        has_input: bool,
-        has_output: bool,
-        has_errors: bool,
+        has_tty: bool,
+        has_stdin: bool,
+        has_stdout: bool,
+        has_stderr: bool,
     ) -> str:
-        """Return an address for the streams of a command, or of the container itself."""
+        """Return the runtime's streaming URL for `exec`, or for `attach` if `command` is None."""
         streams = {
-            "tty": has_terminal,
-            "stdin": has_input,
-            "stdout": has_output,
-            "stderr": has_errors,
+            "tty": has_tty,
+            "stdin": has_stdin,
+            "stdout": has_stdout,
+            "stderr": has_stderr,
         }
         if command is None:
             attach = pb.AttachRequest(container_id=container_id, **streams)
@@ -260,18 +264,18 @@ class ContainerRuntime:
         request = pb.ExecRequest(container_id=container_id, cmd=command, **streams)
         return (await response_of(self._runtime.Exec(request, timeout=CALL_S_MAX))).url
 
-    async def port_forward_url(self, pod_id: str) -> str:
-        """Return an address that leads to the ports of a pod."""
-        request = pb.PortForwardRequest(pod_sandbox_id=pod_id)
+    async def port_forward_url(self, sandbox_id: str) -> str:
+        """Return the runtime's streaming URL for port forwarding to a sandbox."""
+        request = pb.PortForwardRequest(pod_sandbox_id=sandbox_id)
         return (await response_of(self._runtime.PortForward(request, timeout=CALL_S_MAX))).url
 
     async def reopen_log(self, container_id: str) -> None:
-        """Let a container write to a new file, after its log was renamed."""
+        """Make the runtime reopen a container's log file after it was rotated."""
         request = pb.ReopenContainerLogRequest(container_id=container_id)
         await response_of(self._runtime.ReopenContainerLog(request, timeout=CALL_S_MAX))
 
     async def watch_exits(self) -> AsyncIterator[str]:
-        """Yield the `uid` of a pod whenever one of its containers ends. Raises `Unimplemented`."""
+        """Yield the pod uid whenever a container exits. Raises `Unimplemented`."""
         call = self._runtime.GetContainerEvents(pb.GetEventsRequest())
         try:
             async for event in call:
@@ -283,76 +287,76 @@ class ContainerRuntime:
             call.cancel()
 
     async def list_stats(self) -> list[ContainerStats]:
-        """Return what all running containers use."""
+        """Return the resource usage of all running containers."""
         request = pb.ListContainerStatsRequest()
-        answer = await response_of(self._runtime.ListContainerStats(request, timeout=CALL_S_MAX))
+        response = await response_of(self._runtime.ListContainerStats(request, timeout=CALL_S_MAX))
         return [
             ContainerStats(
-                id=one.attributes.id,
-                labels=one.attributes.labels,
-                time_ns=one.cpu.timestamp,
-                cpu_ns=one.cpu.usage_core_nano_seconds.value,
-                memory_bytes=one.memory.working_set_bytes.value,
-                disk_bytes=one.writable_layer.used_bytes.value,
+                id=stats.attributes.id,
+                labels=stats.attributes.labels,
+                time_ns=stats.cpu.timestamp,
+                cpu_ns=stats.cpu.usage_core_nano_seconds.value,
+                memory_bytes=stats.memory.working_set_bytes.value,
+                disk_bytes=stats.writable_layer.used_bytes.value,
             )
-            for one in answer.stats
+            for stats in response.stats
         ]
 
 
-class Images:
-    """Finds, fetches and removes images. All methods raise `DecubeError`."""
+class ImageClient:
+    """The CRI's image service. All methods raise `DecubeError`."""
 
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = ImageServiceStub(channel)
 
     async def find(self, name: str) -> Image | None:
-        """Return an image by its name or id, None if it is not on this machine."""
+        """Return an image by name or id, None if it is not present."""
         request = pb.ImageStatusRequest(image=pb.ImageSpec(image=name))
-        answer = await response_of(self._stub.ImageStatus(request, timeout=CALL_S_MAX))
-        return _image(answer.image) if answer.HasField("image") else None
+        response = await response_of(self._stub.ImageStatus(request, timeout=CALL_S_MAX))
+        return _image(response.image) if response.HasField("image") else None
 
-    async def pull(self, name: str, login: RegistryAuth | None = None) -> None:
-        """Fetch an image from its registry. Without a login, the runtime uses its own."""
-        credentials = None if login is None else _credentials(login)
+    async def pull(self, name: str, auth: RegistryAuth | None = None) -> None:
+        """Pull an image. Without `auth`, the runtime uses its configured credentials."""
+        credentials = None if auth is None else _auth_config(auth)
         request = pb.PullImageRequest(image=pb.ImageSpec(image=name), auth=credentials)
         await response_of(self._stub.PullImage(request, timeout=PULL_S_MAX))
 
     async def all(self) -> list[Image]:
-        """Return all images."""
-        answer = await response_of(
+        """Return all images on this host."""
+        response = await response_of(
             self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_S_MAX)
         )
-        return [_image(one) for one in answer.images]
+        return [_image(image) for image in response.images]
 
     async def remove(self, image_id: str) -> None:
-        """Remove an image with all its names. Can be repeated."""
+        """Remove an image with all its tags. Idempotent."""
         request = pb.RemoveImageRequest(image=pb.ImageSpec(image=image_id))
         await response_of(self._stub.RemoveImage(request, timeout=CALL_S_MAX))
 
     async def directory(self) -> Path:
-        """Return where the images are."""
+        """Return the mount point of the image filesystem."""
         request = pb.ImageFsInfoRequest()
-        answer = await response_of(self._stub.ImageFsInfo(request, timeout=CALL_S_MAX))
-        found = [one.fs_id.mountpoint for one in answer.image_filesystems]
-        return Path(found[0] if found else "/")
+        response = await response_of(self._stub.ImageFsInfo(request, timeout=CALL_S_MAX))
+        filesystems = response.image_filesystems
+        return Path(filesystems[0].fs_id.mountpoint if filesystems else "/")
 
 
-def _credentials(login: RegistryAuth) -> pb.AuthConfig:
+def _auth_config(auth: RegistryAuth) -> pb.AuthConfig:
     return pb.AuthConfig(
-        username=login.username,
-        password=login.password,
-        auth=login.auth,
-        identity_token=login.identity_token,
-        registry_token=login.registry_token,
+        username=auth.username,
+        password=auth.password,
+        auth=auth.auth,
+        identity_token=auth.identity_token,
+        registry_token=auth.registry_token,
     )
 
 
-def _image(found: pb.Image) -> Image:
-    user = found.username or (str(found.uid.value) if found.HasField("uid") else "")
+def _image(image: pb.Image) -> Image:
+    user = image.username or (str(image.uid.value) if image.HasField("uid") else "")
     return Image(
-        id=found.id,
-        names=(*found.repo_tags, *found.repo_digests),
-        size_bytes=found.size,
+        id=image.id,
+        names=(*image.repo_tags, *image.repo_digests),
+        size_bytes=image.size,
         user=user,
-        is_pinned=found.pinned,
+        is_pinned=image.pinned,
     )

@@ -1,4 +1,4 @@
-"""The settings for a containerd that DeCube starts, for containerd 1.x and 2.x."""
+"""Generates `config.toml` for a containerd 1.x or 2.x that DeCube starts itself."""
 
 from __future__ import annotations
 
@@ -13,15 +13,17 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-PLUGINS: Final = tuple(map(Path, ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni")))
-"""Where packages put the CNI plugins."""
-IMAGE_OF_PODS: Final = "localhost/decube/pause:1"
-"""DeCube adds it, so that pods need no registry."""
-_PRIORITY: Final = Path("/proc/self/oom_score_adj")
-_LOWEST_PRIORITY: Final = -1000
-_REGISTRIES: Final = "/etc/containerd/certs.d"
+CNI_PLUGIN_DIRECTORIES: Final = tuple(
+    map(Path, ("/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"))
+)
+"""The directories in which packages install the CNI plugins."""
+PAUSE_IMAGE: Final = "localhost/decube/pause:1"
+"""The built-in sandbox image, so that pods start without a registry."""
+_OOM_SCORE_ADJ: Final = Path("/proc/self/oom_score_adj")
+_OOM_SCORE_ADJ_MIN: Final = -1000
+_REGISTRY_CONFIG_PATH: Final = "/etc/containerd/certs.d"
 
-_FIRST: Final = """\
+_TEMPLATE_1X: Final = """\
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "{image}"
@@ -33,7 +35,7 @@ version = 2
   [plugins."io.containerd.grpc.v1.cri".cni]
     bin_dir = "{plugins[0]}"
 """
-_SECOND: Final = """\
+_TEMPLATE_2X: Final = """\
 version = 3
 [plugins."io.containerd.cri.v1.images"]
   snapshotter = "{snapshotter}"
@@ -45,83 +47,81 @@ version = 3
   restrict_oom_score_adj = {restricted}
   [plugins."io.containerd.cri.v1.runtime".cni]
 """
-_SEVERAL_PLUGINS_SINCE: Final = (2, 1)
+_BIN_DIRS_SINCE: Final = (2, 1)
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
+_MNT_DETACH: Final = 2
 
 
-class Version(NamedTuple):
+class ContainerdVersion(NamedTuple):
     """A version of containerd."""
 
     major: int
     minor: int
 
 
-def version_in(text: str) -> Version:
-    """Find the version in what containerd says about itself; an unknown one is the first."""
-    found = re.search(r"\bv?(\d+)\.(\d+)\.\d", text)
-    return Version(int(found[1]), int(found[2])) if found else Version(1, 0)
+def parse_version(output: str) -> ContainerdVersion:
+    """Parse the version in the output of `containerd --version`; 1.0 if there is none."""
+    match = re.search(r"\bv?(\d+)\.(\d+)\.\d", output)
+    return ContainerdVersion(int(match[1]), int(match[2])) if match else ContainerdVersion(1, 0)
 
 
-def settings_for(
-    version: Version, plugins: Sequence[Path], *, is_restricted: bool, has_overlay: bool
+def render_config(
+    version: ContainerdVersion, plugins: Sequence[Path], *, is_restricted: bool, has_overlay: bool
 ) -> str:
     """Return the content of `config.toml`. `plugins` are the directories of the CNI plugins."""
-    known = {
+    values = {
         "restricted": str(is_restricted).lower(),
         "snapshotter": "overlayfs" if has_overlay else "native",
-        "registries": _REGISTRIES,
+        "registries": _REGISTRY_CONFIG_PATH,
         "plugins": plugins,
-        "image": IMAGE_OF_PODS,
+        "image": PAUSE_IMAGE,
     }
-    if version.major < _SEVERAL_PLUGINS_SINCE[0]:
-        return _FIRST.format(**known)
-    names = ", ".join(f'"{one}"' for one in plugins)
-    has_several = version >= _SEVERAL_PLUGINS_SINCE
-    end = f"    bin_dirs = [{names}]\n" if has_several else f'    bin_dir = "{plugins[0]}"\n'
-    return _SECOND.format(**known) + end
+    if version.major < _BIN_DIRS_SINCE[0]:
+        return _TEMPLATE_1X.format(**values)
+    names = ", ".join(f'"{directory}"' for directory in plugins)
+    has_bin_dirs = version >= _BIN_DIRS_SINCE
+    cni_line = f"    bin_dirs = [{names}]\n" if has_bin_dirs else f'    bin_dir = "{plugins[0]}"\n'
+    return _TEMPLATE_2X.format(**values) + cni_line
 
 
-def cgroup_parent(settings: Mapping[str, Any], handler: str) -> str:
-    """Return the cgroup for the pods of a runtime with these settings, "" for its own choice.
+def cgroup_parent(config: Mapping[str, Any], handler: str) -> str:
+    """Return the cgroup parent of sandboxes for a runtime handler, "" for the runtime's default.
 
-    With systemd's cgroups, which most guides to Kubernetes turn on, no pod starts without a slice.
+    With the systemd cgroup driver, no sandbox starts unless its parent is a slice.
     """
-    own = settings.get("containerd") or {}
-    runtime = (own.get("runtimes") or {}).get(handler or own.get("defaultRuntimeName")) or {}
+    containerd = config.get("containerd") or {}
+    runtime = (containerd.get("runtimes") or {}).get(
+        handler or containerd.get("defaultRuntimeName")
+    ) or {}
     return "decube.slice" if (runtime.get("options") or {}).get("SystemdCgroup") else ""
 
 
-def can_raise_priority() -> bool:
-    """Return whether this machine lets a process survive a lack of memory longer than others.
+def can_lower_oom_score() -> bool:
+    """Return whether this process may lower its `oom_score_adj`.
 
-    The runtime wants that for each pod. Many virtual machines and containers forbid it to root.
+    The runtime does that for every sandbox. Many VMs and containers deny it even to root.
     """
     with suppress(OSError, ValueError):
-        own = int(_PRIORITY.read_text())
-        if own > _LOWEST_PRIORITY:
-            _PRIORITY.write_text(str(own - 1))
-            _PRIORITY.write_text(str(own))
+        score = int(_OOM_SCORE_ADJ.read_text())
+        if score > _OOM_SCORE_ADJ_MIN:
+            _OOM_SCORE_ADJ.write_text(str(score - 1))
+            _OOM_SCORE_ADJ.write_text(str(score))
         return True
     return False
 
 
-# MERGED Finds out whether images can share their files on a machine.
+def supports_overlayfs(directory: Path) -> bool:
+    """Return whether overlayfs can be mounted on the filesystem of a directory.
 
-_SYSTEM: Final = ctypes.CDLL(None, use_errno=True)
-_DETACH: Final = 2
-
-
-def has_overlay(directory: Path) -> bool:
-    """Return whether the file system of a directory can be a layer of another one.
-
-    It cannot in most containers. Then the runtime has to copy each image for each container.
+    In most containers it cannot, and the runtime must copy the image for each container.
     """
-    with tempfile.TemporaryDirectory(dir=directory) as own:
-        parts = [Path(own, name) for name in ("lower", "upper", "work", "merged")]
-        for part in parts:
-            part.mkdir()
-        lower, upper, work, merged = map(os.fsencode, parts)
+    with tempfile.TemporaryDirectory(dir=directory) as scratch:
+        paths = [Path(scratch, name) for name in ("lower", "upper", "work", "merged")]
+        for path in paths:
+            path.mkdir()
+        lower, upper, work, merged = map(os.fsencode, paths)
         options = b"lowerdir=%s,upperdir=%s,workdir=%s" % (lower, upper, work)
-        if _SYSTEM.mount(b"overlay", merged, b"overlay", 0, options):
+        if _LIBC.mount(b"overlay", merged, b"overlay", 0, options):
             return False
-        _SYSTEM.umount2(merged, _DETACH)
+        _LIBC.umount2(merged, _MNT_DETACH)
         return True

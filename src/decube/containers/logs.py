@@ -1,6 +1,6 @@
-r"""Reads the log of a container while the runtime writes it.
+r"""Reads container logs in the CRI format while they grow, and watches them with inotify.
 
-Each line of the file is a time, a stream, a tag and the text:
+Each line has a timestamp, a stream, a tag (full or partial) and the text:
 
     2026-01-02T03:04:05.123456789Z stdout F hello     -> b"hello\n"
     2026-01-02T03:04:05.123456789Z stderr P hel       -> b"hel", because the line continues
@@ -19,16 +19,21 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 READ_BYTES: Final = 1 << 18
-_FREE_BYTES: Final = 1 << 24
-_SYSTEM: Final = ctypes.CDLL(None)
+_HOLE_BYTES_MIN: Final = 1 << 24
 _KEEP_SIZE_PUNCH_HOLE: Final = 1 | 2
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
+_IN_MODIFY: Final = 0x2
+_IN_CLOSE_WRITE: Final = 0x8
+_IN_CREATE: Final = 0x100
+_EVENT_HEADER: Final = struct.Struct("iIII")
+_EVENT_BUFFER_BYTES: Final = 1 << 16
 
 
 class LogFile:
-    """The log of one container, which the runtime creates when the container starts.
+    """The log file of one container, which the runtime creates when the container starts.
 
-    With `is_freed`, what was read is deleted from the disk, where the file system can do that. The
-    size of the file does not change, so the runtime writes on.
+    With `is_freed`, holes are punched into the part that was read, if the filesystem supports that.
+    The file size does not change, so the runtime keeps appending.
     """
 
     def __init__(self, path: Path, *, is_freed: bool = False) -> None:
@@ -56,9 +61,9 @@ class LogFile:
                 return b""
         data = os.read(self._file, READ_BYTES)
         self._read_to += len(data)
-        if self._is_freed and self._read_to >= self._freed_to + _FREE_BYTES:
+        if self._is_freed and self._read_to >= self._freed_to + _HOLE_BYTES_MIN:
             start, size = map(ctypes.c_longlong, (self._freed_to, self._read_to - self._freed_to))
-            _SYSTEM.fallocate(self._file, _KEEP_SIZE_PUNCH_HOLE, start, size)
+            _LIBC.fallocate(self._file, _KEEP_SIZE_PUNCH_HOLE, start, size)
             self._freed_to = self._read_to
         return data
 
@@ -70,26 +75,16 @@ class LogFile:
 
 
 def _text_of(line: bytes) -> bytes:
-    """Return the text of a line in the file."""
+    """Return the container's output in one log line."""
     _, _, tag, text = line.split(b" ", 3)
     return text if tag.startswith(b"P") else text + b"\n"
 
 
-# MERGED Reports when the logs of containers change, by inotify, so that readers need not poll.
-
-_SYSTEM: Final = ctypes.CDLL(None, use_errno=True)
-_MODIFY: Final = 0x2
-_CLOSE_WRITE: Final = 0x8
-_CREATE: Final = 0x100
-_HEAD: Final = struct.Struct("iIII")
-_READ_BYTES: Final = 1 << 16
-
-
 class LogWatch:
-    """The changes in one directory. `is_closed`: the runtime has closed a log."""
+    """An inotify watch of one directory. `is_closed` is set once the runtime closes a log."""
 
-    def __init__(self, watch: int) -> None:
-        self.watch = watch
+    def __init__(self, descriptor: int) -> None:
+        self.descriptor = descriptor
         self.is_closed = False
         self._changed = asyncio.Event()
 
@@ -103,52 +98,52 @@ class LogWatch:
         self._changed.clear()
         return True
 
-    def add(self, kinds: int) -> None:
-        """Wake the reader."""
-        self.is_closed = self.is_closed or bool(kinds & _CLOSE_WRITE)
+    def add(self, mask: int) -> None:
+        """Record an inotify event and wake the reader."""
+        self.is_closed = self.is_closed or bool(mask & _IN_CLOSE_WRITE)
         self._changed.set()
 
 
 class LogWatcher:
-    """Watches directories in the running loop."""
+    """An inotify instance in the running event loop."""
 
     def __init__(self) -> None:
-        """Start. Raises `OSError`."""
-        self._file = _checked(_SYSTEM.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+        """Create the inotify instance. Raises `OSError`."""
+        self._file = _checked(_LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         self._watched: dict[int, LogWatch] = {}
-        asyncio.get_running_loop().add_reader(self._file, self._take)
+        asyncio.get_running_loop().add_reader(self._file, self._read_events)
 
     def watch(self, directory: Path) -> LogWatch:
         """Watch a directory until `forget`. Raises `OSError`."""
-        kinds = _MODIFY | _CLOSE_WRITE | _CREATE
-        watch = _checked(_SYSTEM.inotify_add_watch(self._file, os.fsencode(directory), kinds))
-        changes = self._watched[watch] = LogWatch(watch)
-        return changes
+        mask = _IN_MODIFY | _IN_CLOSE_WRITE | _IN_CREATE
+        descriptor = _checked(_LIBC.inotify_add_watch(self._file, os.fsencode(directory), mask))
+        watch = self._watched[descriptor] = LogWatch(descriptor)
+        return watch
 
-    def forget(self, changes: LogWatch) -> None:
-        """End a watch."""
-        self._watched.pop(changes.watch, None)
-        _SYSTEM.inotify_rm_watch(self._file, changes.watch)
+    def forget(self, watch: LogWatch) -> None:
+        """Remove a watch."""
+        self._watched.pop(watch.descriptor, None)
+        _LIBC.inotify_rm_watch(self._file, watch.descriptor)
 
-    def _take(self) -> None:
+    def _read_events(self) -> None:
         data = b""
         with suppress(BlockingIOError):
-            data = os.read(self._file, _READ_BYTES)
-        start = 0
-        while start < len(data):
-            watch, kinds, _, size = _HEAD.unpack_from(data, start)
-            start += _HEAD.size + size
-            if (changes := self._watched.get(watch)) is not None:
-                changes.add(kinds)
+            data = os.read(self._file, _EVENT_BUFFER_BYTES)
+        offset = 0
+        while offset < len(data):
+            descriptor, mask, _, size = _EVENT_HEADER.unpack_from(data, offset)
+            offset += _EVENT_HEADER.size + size
+            if (watch := self._watched.get(descriptor)) is not None:
+                watch.add(mask)
 
     def close(self) -> None:
-        """End all watches."""
+        """Remove all watches."""
         asyncio.get_running_loop().remove_reader(self._file)
         os.close(self._file)
 
 
 def _checked(result: int) -> int:
     if result < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
     return result

@@ -1,8 +1,7 @@
-"""The messages of the CRI for pods and containers.
+"""Converts sandbox and container configurations to the CRI's protobuf messages.
 
-Containers get the protections that Kubernetes gives them: the runtime's seccomp profile, and hidden
-or read-only parts of `/proc` and `/sys`, through which root in a container could change the
-machine.
+Containers get the kubelet's default protections: masked and read-only paths in `/proc` and `/sys`,
+through which root in a container could otherwise change the host.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
 
 _CPU_PERIOD_US: Final = 100_000
 _CPU_QUOTA_US_MIN: Final = 1_000
-"""The kernel refuses less."""
+"""The kernel rejects a smaller quota."""
 # As the kubelet sends them.
 _MASKED_PATHS: Final = (
     "/proc/asound",
@@ -45,33 +44,33 @@ _READ_ONLY_PATHS: Final = (
     "/proc/sys",
     "/proc/sysrq-trigger",
 )
-_SPREADS: Final = {
-    "": pb.PROPAGATION_PRIVATE,
-    "in": pb.PROPAGATION_HOST_TO_CONTAINER,
-    "both": pb.PROPAGATION_BIDIRECTIONAL,
+_PROPAGATIONS: Final = {
+    "None": pb.PROPAGATION_PRIVATE,
+    "HostToContainer": pb.PROPAGATION_HOST_TO_CONTAINER,
+    "Bidirectional": pb.PROPAGATION_BIDIRECTIONAL,
 }
 
 
-def pod_config(pod: SandboxConfig) -> pb.PodSandboxConfig:
-    """Return the message for a pod."""
-    security = pod.security
+def sandbox_message(sandbox: SandboxConfig) -> pb.PodSandboxConfig:
+    """Return the protobuf message for a sandbox."""
+    security = sandbox.security
     context = pb.LinuxSandboxSecurityContext(
-        namespace_options=_namespaces(pod),
-        run_as_user=_number(security.user),
-        run_as_group=_number(security.group) if security.user is not None else None,
-        supplemental_groups=security.groups,
+        namespace_options=_namespace_options(sandbox),
+        run_as_user=_int64(security.user),
+        run_as_group=_int64(security.group) if security.user is not None else None,
+        supplemental_groups=security.supplemental_groups,
         privileged=security.is_privileged,
-        seccomp=_profile(security.seccomp),
+        seccomp=_security_profile(security.seccomp),
         selinux_options=_se_linux(security),
     )
-    names = pod.names
+    dns = sandbox.dns
     return pb.PodSandboxConfig(
         metadata=pb.PodSandboxMetadata(
-            name=pod.name, uid=pod.uid, namespace=pod.namespace, attempt=pod.attempt
+            name=sandbox.name, uid=sandbox.uid, namespace=sandbox.namespace, attempt=sandbox.attempt
         ),
-        hostname="" if pod.uses_host_network else pod.hostname or pod.name,
-        log_directory=str(pod.log_directory),
-        dns_config=None if names is None else _names(names),
+        hostname="" if sandbox.uses_host_network else sandbox.hostname or sandbox.name,
+        log_directory=str(sandbox.log_directory),
+        dns_config=None if dns is None else _dns_config(dns),
         port_mappings=[
             pb.PortMapping(
                 protocol=pb.Protocol.Value(port.protocol),
@@ -79,25 +78,25 @@ def pod_config(pod: SandboxConfig) -> pb.PodSandboxConfig:
                 host_port=port.host_port,
                 host_ip=port.host_address,
             )
-            for port in pod.ports
+            for port in sandbox.ports
         ],
-        labels=pod.labels,
-        annotations=pod.annotations,
+        labels=sandbox.labels,
+        annotations=sandbox.annotations,
         linux=pb.LinuxPodSandboxConfig(
-            cgroup_parent=pod.cgroup_parent, security_context=context, sysctls=pod.sysctls
+            cgroup_parent=sandbox.cgroup_parent, security_context=context, sysctls=sandbox.sysctls
         ),
     )
 
 
-def container_config(pod: SandboxConfig, container: ContainerConfig) -> pb.ContainerConfig:
-    """Return the message for a container of a pod."""
+def container_message(sandbox: SandboxConfig, container: ContainerConfig) -> pb.ContainerConfig:
+    """Return the protobuf message for a container in a sandbox."""
     quota_us = round(container.cpus * _CPU_PERIOD_US)
     resources = pb.LinuxContainerResources(
         cpu_period=_CPU_PERIOD_US if container.cpus else 0,
         cpu_quota=max(_CPU_QUOTA_US_MIN, quota_us) if container.cpus else 0,
         cpu_shares=container.cpu_shares,
         memory_limit_in_bytes=container.memory_bytes,
-        oom_score_adj=container.oom_score,
+        oom_score_adj=container.oom_score_adj,
     )
     variables = [
         pb.KeyValue(key=name, value=value.encode()) for name, value in container.environment.items()
@@ -107,25 +106,27 @@ def container_config(pod: SandboxConfig, container: ContainerConfig) -> pb.Conta
         image=pb.ImageSpec(image=container.image),
         command=container.command,
         args=container.arguments,
-        working_dir=container.directory,
+        working_dir=container.working_directory,
         envs=variables,
         mounts=[_mount(mount) for mount in container.mounts if not mount.is_device],
         devices=[_device(mount) for mount in container.mounts if mount.is_device],
         labels=container.labels,
         annotations=container.annotations,
         log_path=container.log_name,
-        stdin=container.has_input,
-        stdin_once=container.has_input_once,
-        tty=container.has_terminal,
+        stdin=container.has_stdin,
+        stdin_once=container.has_stdin_once,
+        tty=container.has_tty,
         linux=pb.LinuxContainerConfig(
-            resources=resources, security_context=_security(pod, container)
+            resources=resources, security_context=_security_context(sandbox, container)
         ),
     )
 
 
-def _security(pod: SandboxConfig, container: ContainerConfig) -> pb.LinuxContainerSecurityContext:
+def _security_context(
+    sandbox: SandboxConfig, container: ContainerConfig
+) -> pb.LinuxContainerSecurityContext:
     security = container.security
-    is_masked = not (security.sees_all_of_proc or security.is_privileged)
+    is_masked = not (security.has_unmasked_proc or security.is_privileged)
     has_user = security.user is not None or bool(security.user_name)
     capabilities = pb.Capability(
         add_capabilities=security.added_capabilities,
@@ -134,37 +135,43 @@ def _security(pod: SandboxConfig, container: ContainerConfig) -> pb.LinuxContain
     return pb.LinuxContainerSecurityContext(
         capabilities=capabilities,
         privileged=security.is_privileged,
-        namespace_options=_namespaces(pod, container.observes),
-        run_as_user=_number(security.user),
+        namespace_options=_namespace_options(sandbox, container.target_container_id),
+        run_as_user=_int64(security.user),
         run_as_username=security.user_name,
-        run_as_group=_number(security.group) if has_user else None,
+        run_as_group=_int64(security.group) if has_user else None,
         readonly_rootfs=security.has_read_only_root,
-        supplemental_groups=security.groups,
-        no_new_privs=not security.may_gain_privileges,
+        supplemental_groups=security.supplemental_groups,
+        no_new_privs=not security.allows_privilege_escalation,
         masked_paths=_MASKED_PATHS if is_masked else (),
         readonly_paths=_READ_ONLY_PATHS if is_masked else (),
-        seccomp=_profile(security.seccomp),
-        apparmor=_profile(security.app_armor) if security.app_armor else None,
+        seccomp=_security_profile(security.seccomp),
+        apparmor=_security_profile(security.app_armor) if security.app_armor else None,
         selinux_options=_se_linux(security),
     )
 
 
-def _names(names: DnsConfig) -> pb.DNSConfig:
-    return pb.DNSConfig(servers=names.servers, searches=names.searches, options=names.options)
+def _dns_config(dns: DnsConfig) -> pb.DNSConfig:
+    return pb.DNSConfig(servers=dns.servers, searches=dns.searches, options=dns.options)
 
 
-def _namespaces(pod: SandboxConfig, observed: str = "") -> pb.NamespaceOption:
-    # Each container sees only its own processes, unless the pod wants it otherwise.
-    processes = pb.POD if pod.shares_processes else pb.TARGET if observed else pb.CONTAINER
+def _namespace_options(sandbox: SandboxConfig, target_container_id: str = "") -> pb.NamespaceOption:
+    # By default, each container has its own PID namespace.
+    pid_mode = (
+        pb.POD
+        if sandbox.shares_pid_namespace
+        else pb.TARGET
+        if target_container_id
+        else pb.CONTAINER
+    )
     return pb.NamespaceOption(
-        network=pb.NODE if pod.uses_host_network else pb.POD,
-        pid=pb.NODE if pod.uses_host_processes else processes,
-        ipc=pb.NODE if pod.uses_host_ipc else pb.POD,
-        target_id=observed,
+        network=pb.NODE if sandbox.uses_host_network else pb.POD,
+        pid=pb.NODE if sandbox.uses_host_pid else pid_mode,
+        ipc=pb.NODE if sandbox.uses_host_ipc else pb.POD,
+        target_id=target_container_id,
     )
 
 
-def _profile(name: str) -> pb.SecurityProfile:
+def _security_profile(name: str) -> pb.SecurityProfile:
     if name == "default":
         return pb.SecurityProfile()
     if name == "unconfined":
@@ -181,7 +188,7 @@ def _mount(mount: Mount) -> pb.Mount:
         container_path=mount.path,
         host_path=mount.source,
         readonly=mount.is_read_only,
-        propagation=_SPREADS[mount.spreads],
+        propagation=_PROPAGATIONS[mount.propagation],
     )
 
 
@@ -190,5 +197,5 @@ def _device(mount: Mount) -> pb.Device:
     return pb.Device(container_path=mount.path, host_path=mount.source, permissions=permissions)
 
 
-def _number(value: int | None) -> pb.Int64Value | None:
+def _int64(value: int | None) -> pb.Int64Value | None:
     return None if value is None else pb.Int64Value(value=value)

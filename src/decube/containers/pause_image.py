@@ -1,4 +1,8 @@
-"""Gives the runtime the image with which every pod starts, if no registry does."""
+"""The built-in pause image, for sandboxes on hosts that cannot pull one from a registry.
+
+Its program is 200 bytes of machine code. It calls `rt_sigaction(SIGCHLD, SIG_IGN)`, so that the
+kernel reaps orphans when it is PID 1 of a pod, and then blocks in `ppoll` forever.
+"""
 
 from __future__ import annotations
 
@@ -9,51 +13,50 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
-from decube.containers.image_import import ARCHITECTURES, add_image, image_archive, tar_archive
+from decube.containers.image_import import ARCHITECTURES, image_archive, import_image, tar_archive
 from decube.kit.errors import DecubeError
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-_MISSING: Final = re.compile(r'failed to get sandbox image "([^"]+)"')
+_MISSING_IMAGE_ERROR: Final = re.compile(r'failed to get sandbox image "([^"]+)"')
+_LOAD_ADDRESS: Final = 0x400000
+_ELF_HEADER: Final = struct.Struct("<16sHHIQQQIHHHHHH")
+_PROGRAM_HEADER: Final = struct.Struct("<IIQQQQQQ")
+_ELF_MAGIC: Final = b"\x7fELF\2\1\1"
+_ET_EXEC, _PT_LOAD, _READ_AND_EXECUTE, _PAGE = 2, 1, 5, 0x10000
+_SIGACTION_BYTES: Final = 32
 _log = structlog.get_logger("decube.containers")
 
 
-def missing_image(problem: str) -> str:
-    """Return the image that a pod lacks, by the runtime's own words."""
-    found = _MISSING.search(problem)
-    return found[1] if found else ""
+def missing_sandbox_image(message: str) -> str:
+    """Return the sandbox image that a `RunPodSandbox` error names as missing, or ""."""
+    match = _MISSING_IMAGE_ERROR.search(message)
+    return match[1] if match else ""
 
 
-async def add_pod_image(socket: Path, name: str) -> bool:
-    """Add an image of this name, whose program only waits. Return whether that was possible."""
+async def import_pause_image(socket: Path, name: str) -> bool:
+    """Import the built-in pause image under `name`, and return whether that succeeded."""
     if (architecture := ARCHITECTURES.get(platform.machine())) is None:
         return False
-    layer = tar_archive({"pause": waiting_program(architecture)})
+    layer = tar_archive({"pause": _pause_program(architecture)})
     try:
-        await add_image(socket, image_archive(name, layer, architecture, ["/pause"]))
+        await import_image(socket, image_archive(name, layer, architecture, ["/pause"]))
     except DecubeError as error:
-        _log.warning("pods have no image to start with", image=name, error=error.message)
+        _log.warning("cannot import the pause image", image=name, error=error.message)
         return False
     return True
 
 
-# MERGED A program that only waits, for the container that holds the namespaces of a pod.
-# MERGED
-# MERGED It has 200 bytes of machine code, so a machine without a registry can have it, too. Where it is the
-# MERGED first process of a pod, the kernel removes processes whose parents have ended: it ignores `SIGCHLD`.
-# MERGED Its calls are `rt_sigaction(SIGCHLD, SIG_IGN)`, then `ppoll` without files or a limit, repeatedly.
+class _Program(NamedTuple):
+    """The pause program for one CPU architecture. `code` ends with the `SIG_IGN` byte."""
 
-
-class _Machine(NamedTuple):
-    """What differs between processors. `code` ends with the first byte of the signal's action."""
-
-    elf_number: int
+    elf_machine: int
     code: bytes
 
 
-_MACHINES: Final = {
-    "amd64": _Machine(
+_PROGRAMS: Final = {
+    "amd64": _Program(
         62,
         bytes.fromhex(
             "b80d000000 bf11000000 488d351a000000 31d2 41ba08000000 0f05"  # mov lea xor mov syscall
@@ -61,7 +64,7 @@ _MACHINES: Final = {
             "01"
         ),
     ),
-    "arm64": _Machine(
+    "arm64": _Program(
         183,
         bytes.fromhex(
             "c81080d2 200280d2 61010010 020080d2 030180d2 010000d4"  # mov mov adr mov mov svc
@@ -70,34 +73,30 @@ _MACHINES: Final = {
         ),
     ),
 }
-_BASE: Final = 0x400000
-_FILE: Final = struct.Struct("<16sHHIQQQIHHHHHH")
-_SEGMENT: Final = struct.Struct("<IIQQQQQQ")
-_IDENTITY: Final = b"\x7fELF\2\1\1"
-_EXECUTABLE, _LOADED, _READ_AND_RUN, _PAGE = 2, 1, 5, 0x10000
-_ACTION_SIZE: Final = 32
 
 
-def waiting_program(architecture: str) -> bytes:
-    """Return the program for `amd64` or `arm64`. Raises `KeyError`."""
-    machine = _MACHINES[architecture]
-    start = _FILE.size + _SEGMENT.size
-    size = start + len(machine.code) + _ACTION_SIZE
-    file = _FILE.pack(
-        _IDENTITY,
-        _EXECUTABLE,
-        machine.elf_number,
+def _pause_program(architecture: str) -> bytes:
+    """Return the pause program as an ELF file for `amd64` or `arm64`. Raises `KeyError`."""
+    program = _PROGRAMS[architecture]
+    start = _ELF_HEADER.size + _PROGRAM_HEADER.size
+    size = start + len(program.code) + _SIGACTION_BYTES
+    header = _ELF_HEADER.pack(
+        _ELF_MAGIC,
+        _ET_EXEC,
+        program.elf_machine,
         1,
-        _BASE + start,
-        _FILE.size,
+        _LOAD_ADDRESS + start,
+        _ELF_HEADER.size,
         0,
         0,
-        _FILE.size,
-        _SEGMENT.size,
+        _ELF_HEADER.size,
+        _PROGRAM_HEADER.size,
         1,
         0,
         0,
         0,
     )
-    segment = _SEGMENT.pack(_LOADED, _READ_AND_RUN, 0, _BASE, _BASE, size, size, _PAGE)
-    return (file + segment + machine.code).ljust(size, b"\0")
+    segment = _PROGRAM_HEADER.pack(
+        _PT_LOAD, _READ_AND_EXECUTE, 0, _LOAD_ADDRESS, _LOAD_ADDRESS, size, size, _PAGE
+    )
+    return (header + segment + program.code).ljust(size, b"\0")

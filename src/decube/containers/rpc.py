@@ -1,4 +1,4 @@
-"""Calls of a container runtime: their limits, and errors as DecubeError."""
+"""gRPC helpers for CRI and CSI sockets: channels, the call timeout, and error conversion."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 CALL_S_MAX: Final = 120.0
-_KINDS: Final[Mapping[grpc.StatusCode, type[DecubeError]]] = {
+_ERRORS_BY_CODE: Final[Mapping[grpc.StatusCode, type[DecubeError]]] = {
     grpc.StatusCode.NOT_FOUND: NotFound,
     grpc.StatusCode.PERMISSION_DENIED: Denied,
     grpc.StatusCode.UNAVAILABLE: Unavailable,
@@ -24,7 +24,7 @@ _KINDS: Final[Mapping[grpc.StatusCode, type[DecubeError]]] = {
 
 
 def connect(socket: Path) -> grpc.aio.Channel:
-    """Return a connection that begins with the first call, and again after a restart."""
+    """Return a channel to a Unix socket. It connects lazily, and reconnects after a restart."""
     options = (
         ("grpc.max_reconnect_backoff_ms", 1000),
         ("grpc.enable_http_proxy", 0),
@@ -35,7 +35,7 @@ def connect(socket: Path) -> grpc.aio.Channel:
 
 
 async def response_of(call: Awaitable[_T]) -> _T:
-    """Wait for an answer. Raises `DecubeError` with the runtime's reason."""
+    """Await the response of an RPC. Raises `DecubeError` with the server's message."""
     try:
         return await call
     except grpc.aio.AioRpcError as error:
@@ -43,13 +43,13 @@ async def response_of(call: Awaitable[_T]) -> _T:
 
 
 def error_of(error: grpc.aio.AioRpcError) -> DecubeError:
-    """Return the runtime's reason."""
-    kind = _KINDS.get(error.code(), Internal)
-    return kind(error.details() or error.code().name.lower())
+    """Convert a gRPC error to the `DecubeError` for its status code."""
+    error_type = _ERRORS_BY_CODE.get(error.code(), Internal)
+    return error_type(error.details() or error.code().name.lower())
 
 
-def is_late(error: DecubeError) -> bool:
-    """Return whether the time of a call has run out."""
+def is_deadline_exceeded(error: DecubeError) -> bool:
+    """Return whether an RPC failed with `DEADLINE_EXCEEDED`."""
     cause = error.__cause__
     return (
         isinstance(cause, grpc.aio.AioRpcError)

@@ -1,4 +1,4 @@
-"""What a container runtime is asked to run, and what it answers."""
+"""The requests and results of the CRI client, as dataclasses instead of protobuf messages."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 CONTAINERD_SOCKET: Final = Path("/run/containerd/containerd.sock")
-"""Where containerd listens, unless its configuration says otherwise."""
+"""The default path of containerd's socket."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class PortMapping:
-    """A port of the machine that leads to one of a pod. Without an address, all have it."""
+    """A `hostPort` of a sandbox. An empty `host_address` means all addresses of the host."""
 
     container_port: int
     host_port: int
@@ -25,7 +25,7 @@ class PortMapping:
 
 @dataclass(frozen=True, kw_only=True)
 class DnsConfig:
-    """How containers resolve names: the content of `/etc/resolv.conf`."""
+    """The content of `/etc/resolv.conf` in a sandbox."""
 
     servers: tuple[str, ...] = ()
     searches: tuple[str, ...] = ()
@@ -34,22 +34,22 @@ class DnsConfig:
 
 @dataclass(frozen=True, kw_only=True)
 class SecurityOptions:
-    """What the processes of a container may do.
+    """The effective security context of a sandbox or container.
 
-    `user` and `group` are those of the image if they are None. `seccomp` is `default`, `unconfined`
-    or the path of a profile. `app_armor` is the same with the name of a profile, or "" for what the
-    runtime chooses. `user_name` stands for a `user` whose number only the image has.
+    If `user` or `group` is None, the image decides. `user_name` replaces `user` when only the image
+    knows the uid. `seccomp` is `default`, `unconfined` or the path of a profile. `app_armor` is
+    `default`, `unconfined`, the name of a profile, or "" to let the runtime choose.
     """
 
     is_privileged: bool = False
-    may_gain_privileges: bool = False
+    allows_privilege_escalation: bool = False
     user: int | None = None
     group: int | None = None
-    groups: tuple[int, ...] = ()
+    supplemental_groups: tuple[int, ...] = ()
     added_capabilities: tuple[str, ...] = ()
     dropped_capabilities: tuple[str, ...] = ()
     has_read_only_root: bool = False
-    sees_all_of_proc: bool = False
+    has_unmasked_proc: bool = False
     seccomp: str = "default"
     app_armor: str = ""
     se_linux: Mapping[str, str] = field(default_factory=dict)
@@ -58,24 +58,24 @@ class SecurityOptions:
 
 @dataclass(frozen=True, kw_only=True)
 class Mount:
-    """A file or directory of the machine in a container. `spreads` passes later mounts on.
+    """A bind mount of the host path `source` at `path` in a container.
 
-    With `is_device` the container can use the device at `source`.
+    `propagation` has the values of `mountPropagation`. With `is_device`, `source` is a block
+    device.
     """
 
     path: str
     source: str
     is_read_only: bool = False
-    spreads: Literal["", "in", "both"] = ""
+    propagation: str = "None"
     is_device: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
 class SandboxConfig:
-    """Containers that share a network, and the directory of their logs.
+    """The CRI's `PodSandboxConfig`: the namespaces and log directory that containers share.
 
-    The runtime accepts one pod for each namespace, name, `uid` and attempt. `uses_host_network`
-    gives it the network of the machine instead of its own.
+    The runtime accepts one sandbox for each combination of namespace, name, `uid` and attempt.
     """
 
     namespace: str
@@ -86,12 +86,12 @@ class SandboxConfig:
     hostname: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
-    names: DnsConfig | None = None
+    dns: DnsConfig | None = None
     ports: tuple[PortMapping, ...] = ()
     uses_host_network: bool = False
-    uses_host_processes: bool = False
+    uses_host_pid: bool = False
     uses_host_ipc: bool = False
-    shares_processes: bool = False
+    shares_pid_namespace: bool = False
     cgroup_parent: str = ""
     sysctls: Mapping[str, str] = field(default_factory=dict)
     security: SecurityOptions = field(default_factory=SecurityOptions)
@@ -100,10 +100,10 @@ class SandboxConfig:
 
 @dataclass(frozen=True, kw_only=True)
 class ContainerConfig:
-    """A container of a pod. `log_name` is the file in the pod's directory.
+    """The CRI's `ContainerConfig`. `log_name` is relative to the sandbox's log directory.
 
-    `command` and `arguments` replace the image's own, if they are not empty. 0 means no limit.
-    `observes` is the id of a running container whose processes this one sees.
+    `command` and `arguments` override the image's unless they are empty. A limit of 0 means
+    unlimited. The container joins the PID namespace of `target_container_id`, if that is set.
     """
 
     name: str
@@ -112,25 +112,25 @@ class ContainerConfig:
     attempt: int = 0
     command: tuple[str, ...] = ()
     arguments: tuple[str, ...] = ()
-    directory: str = ""
+    working_directory: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
     mounts: tuple[Mount, ...] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
-    has_input: bool = False
-    has_input_once: bool = False
-    has_terminal: bool = False
+    has_stdin: bool = False
+    has_stdin_once: bool = False
+    has_tty: bool = False
     memory_bytes: int = 0
     cpus: float = 0.0
     cpu_shares: int = 0
-    oom_score: int = 0
+    oom_score_adj: int = 0
     security: SecurityOptions = field(default_factory=SecurityOptions)
-    observes: str = ""
+    target_container_id: str = ""
 
 
 @dataclass(frozen=True)
 class ContainerExit:
-    """The end of a container. An exit by a signal has the code 128 + its number."""
+    """How a container exited. If a signal killed it, the code is 128 + the signal number."""
 
     code: int
     is_out_of_memory: bool
@@ -139,7 +139,7 @@ class ContainerExit:
 
 @dataclass(frozen=True, kw_only=True)
 class Sandbox:
-    """A pod as the runtime has it. Times are nanoseconds since 1970."""
+    """A pod sandbox as the runtime lists it. Timestamps are nanoseconds since 1970."""
 
     id: str
     namespace: str
@@ -153,10 +153,13 @@ class Sandbox:
 
 @dataclass(frozen=True, kw_only=True)
 class ContainerInstance:
-    """A container as the runtime has it. Times are nanoseconds since 1970, 0 for never."""
+    """One start of a container; each restart is a new instance with the next `attempt`.
+
+    Timestamps are nanoseconds since 1970, or 0 if unset.
+    """
 
     id: str
-    pod_id: str
+    sandbox_id: str
     name: str
     attempt: int
     state: Literal["created", "running", "exited", "unknown"]
@@ -173,7 +176,7 @@ class ContainerInstance:
 
 @dataclass(frozen=True, kw_only=True)
 class Image:
-    """An image on this machine. `user` is the one that its processes have, "" for root."""
+    """An image on this host. `user` is the user that it runs as, "" for root."""
 
     id: str
     names: tuple[str, ...]
@@ -184,7 +187,7 @@ class Image:
 
 @dataclass(frozen=True, kw_only=True)
 class RegistryAuth:
-    """The credentials for a registry."""
+    """Credentials for an image registry, like the CRI's `AuthConfig`."""
 
     username: str = ""
     password: str = ""
@@ -195,7 +198,7 @@ class RegistryAuth:
 
 @dataclass(frozen=True, kw_only=True)
 class ContainerStats:
-    """What a container uses. `cpu_ns` grows with its processor time."""
+    """The resource usage of a container. `cpu_ns` is its cumulative CPU time."""
 
     id: str
     labels: Mapping[str, str]

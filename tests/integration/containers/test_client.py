@@ -45,16 +45,16 @@ async def run(
 ) -> tuple[ContainerExit, bytes]:
     """Run a container to its end, and return its log, too."""
     pod = pod_in(directory)
-    pod_id = await runtime.run_sandbox(pod)
+    sandbox_id = await runtime.run_sandbox(pod)
     container = ContainerConfig(name="c", image=IMAGE, log_name="c.log", command=command, **fields)  # type: ignore[arg-type]
-    container_id = await runtime.run_container(pod_id, pod, container)
+    container_id = await runtime.run_container(sandbox_id, pod, container)
     async with asyncio.timeout(WAIT_S_MAX):
         while (ended := await runtime.exit_of(container_id)) is None:  # noqa: ASYNC110 - no event
             await asyncio.sleep(0.01)
     log = LogFile(directory / "c.log")
     text = log.read()
     log.close()
-    await runtime.remove_sandbox(pod_id)
+    await runtime.remove_sandbox(sandbox_id)
     return ended, text
 
 
@@ -99,14 +99,14 @@ async def test_images_are_pulled_or_refused(
 
 async def test_stopping_waits_for_the_grace(runtime: ContainerRuntime, tmp_path: Path) -> None:
     pod = pod_in(tmp_path)
-    pod_id = await runtime.run_sandbox(pod)
+    sandbox_id = await runtime.run_sandbox(pod)
     codes = []
     for name, command in (("polite", "trap 'exit 5' TERM"), ("deaf", "trap '' TERM")):
         script = f"{command}; echo ready; while :; do sleep 0.01; done"
         container = ContainerConfig(
             name=name, image=IMAGE, log_name=f"{name}.log", command=("sh", "-c", script)
         )
-        container_id = await runtime.run_container(pod_id, pod, container)
+        container_id = await runtime.run_container(sandbox_id, pod, container)
         log = LogFile(tmp_path / container.log_name)
         async with asyncio.timeout(WAIT_S_MAX):
             while not log.read():  # noqa: ASYNC110 - as above
@@ -117,9 +117,9 @@ async def test_stopping_waits_for_the_grace(runtime: ContainerRuntime, tmp_path:
         assert ended is not None
         codes.append(ended.code)
     assert codes == [5, 137]
-    assert [one.id for one in await runtime.list_sandboxes({"a": "b"})] == [pod_id]
-    await runtime.remove_sandbox(pod_id)
-    await runtime.remove_sandbox(pod_id)
+    assert [one.id for one in await runtime.list_sandboxes({"a": "b"})] == [sandbox_id]
+    await runtime.remove_sandbox(sandbox_id)
+    await runtime.remove_sandbox(sandbox_id)
     assert not await runtime.list_sandboxes({"a": "b"})
 
 

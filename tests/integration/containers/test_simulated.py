@@ -41,12 +41,12 @@ async def test_calls_fail_on_request(
     containerd.faults.write_text("RunPodSandbox: {message: no address is left, times: 1}")
     with pytest.raises(DecubeError, match="no address is left"):
         await runtime.run_sandbox(pod)
-    pod_id = await runtime.run_sandbox(pod)
+    sandbox_id = await runtime.run_sandbox(pod)
     containerd.faults.write_text("StopPodSandbox: {code: UNAVAILABLE}")
     with pytest.raises(Unavailable, match="fails on request"):
-        await runtime.stop_sandbox(pod_id)
+        await runtime.stop_sandbox(sandbox_id)
     containerd.faults.unlink()
-    await runtime.stop_sandbox(pod_id)
+    await runtime.stop_sandbox(sandbox_id)
 
 
 async def test_the_end_of_a_container_is_reported(
@@ -55,13 +55,13 @@ async def test_the_end_of_a_container_is_reported(
     ends = runtime.watch_exits()
     first = asyncio.ensure_future(anext(ends))
     pod = SandboxConfig(namespace="tests", name="one", uid="1", log_directory=tmp_path)
-    pod_id = await runtime.run_sandbox(pod)
+    sandbox_id = await runtime.run_sandbox(pod)
     attempt = 0
     while not first.done():  # it may follow only after the first container has ended
         container = ContainerConfig(
             name="c", image=IMAGE, log_name="c.log", attempt=attempt, command=("true",)
         )
-        await runtime.run_container(pod_id, pod, container)
+        await runtime.run_container(sandbox_id, pod, container)
         attempt += 1
         await asyncio.wait((first,), timeout=1)
     assert first.result() == "1"

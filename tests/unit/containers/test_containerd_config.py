@@ -9,18 +9,18 @@ from typing import Any
 import pytest
 
 from decube.containers.containerd_config import (
-    IMAGE_OF_PODS,
-    Version,
+    PAUSE_IMAGE,
+    ContainerdVersion,
     cgroup_parent,
-    settings_for,
-    version_in,
+    parse_version,
+    render_config,
 )
 
 PLACES = [Path("/usr/lib/cni"), Path("/opt/cni/bin")]
 
 
-def plugins(version: Version) -> dict[str, Any]:
-    text = settings_for(version, PLACES, is_restricted=True, has_overlay=False)
+def plugins(version: ContainerdVersion) -> dict[str, Any]:
+    text = render_config(version, PLACES, is_restricted=True, has_overlay=False)
     found: dict[str, Any] = tomllib.loads(text)["plugins"]
     return found
 
@@ -35,12 +35,12 @@ def plugins(version: Version) -> dict[str, Any]:
     ],
 )
 def test_versions_are_found(text: str, expected: tuple[int, int]) -> None:
-    assert version_in(text) == expected
+    assert parse_version(text) == expected
 
 
 def test_the_first_version_has_one_plugin() -> None:
-    pods = plugins(Version(1, 7))["io.containerd.grpc.v1.cri"]
-    assert pods["sandbox_image"] == IMAGE_OF_PODS
+    pods = plugins(ContainerdVersion(1, 7))["io.containerd.grpc.v1.cri"]
+    assert pods["sandbox_image"] == PAUSE_IMAGE
     assert pods["restrict_oom_score_adj"] is True
     assert pods["containerd"]["snapshotter"] == "native"
     assert pods["cni"] == {"bin_dir": "/usr/lib/cni"}
@@ -51,9 +51,9 @@ def test_the_first_version_has_one_plugin() -> None:
     [(0, {"bin_dir": "/usr/lib/cni"}), (1, {"bin_dirs": ["/usr/lib/cni", "/opt/cni/bin"]})],
 )
 def test_the_second_version_separates_images(minor: int, cni: dict[str, object]) -> None:
-    found = plugins(Version(2, minor))
+    found = plugins(ContainerdVersion(2, minor))
     images, runtime = (found[f"io.containerd.cri.v1.{name}"] for name in ("images", "runtime"))
-    assert images["pinned_images"] == {"sandbox": IMAGE_OF_PODS}
+    assert images["pinned_images"] == {"sandbox": PAUSE_IMAGE}
     assert images["snapshotter"] == "native"
     assert runtime == {"restrict_oom_score_adj": True, "cni": cni}
 

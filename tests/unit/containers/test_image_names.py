@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.containers.image_names import name_of_new
+from decube.containers.image_names import validated_full_name
 from decube.kit.errors import Invalid
 
 
@@ -19,10 +19,10 @@ from decube.kit.errors import Invalid
 )
 def test_the_name_of_a_new_image_is_completed(name: str, expected: str) -> None:
     """`decube agent import` succeeded, but no container found an image without registry or tag."""
-    assert name_of_new(name) == expected
+    assert validated_full_name(name) == expected
 
 
 @pytest.mark.parametrize("name", ["Web", "my web", "web:", "localhost/", "web@sha256:12", "a\nb"])
 def test_other_names_are_refused(name: str) -> None:
     with pytest.raises(Invalid, match="is not the name of an image"):
-        name_of_new(name)
+        validated_full_name(name)

@@ -17,7 +17,7 @@ async def test_its_output_is_cut(tmp_path: Path) -> None:
     output = tmp_path / "decube.log"
     output.write_bytes(b"x" * (LOG_BYTES_MAX + 1))
     clock = ManualClock()
-    keeping = asyncio.create_task(ManagedContainerd(tmp_path / "no.sock").keep(clock))
+    keeping = asyncio.create_task(ManagedContainerd(tmp_path / "no.sock").supervise(clock))
     await clock.advance(0)
     await clock.advance(10)
     assert output.stat().st_size == 0

@@ -219,7 +219,7 @@ def import_(
         decube agent import --name localhost/web:1 ./files
     """
     import_structlog()
-    from decube.containers.image_import import add_archive, add_directory
+    from decube.containers.image_import import import_archive, import_directory
     from decube.containers.managed_containerd import ManagedContainerd
 
     if not path.exists():
@@ -231,9 +231,9 @@ def import_(
     async def add() -> None:
         await ManagedContainerd(containerd).ensure()
         if name:
-            await add_directory(containerd, path, name)
+            await import_directory(containerd, path, name)
         else:
-            await add_archive(containerd, path)
+            await import_archive(containerd, path)
 
     log_to_stderr()
     asyncio.run(add())

@@ -1,6 +1,6 @@
-"""A container runtime without containers, for tests of node agents: it speaks the CRI on a socket.
+"""A simulated container runtime that serves the CRI on a socket, for tests of node agents.
 
-Its state is in memory. A container with a command is a process in namespaces of its own, which sees
-the files of its image above those of the machine; it is not protected like a real container. Other
-containers need no process, so one machine can have thousands.
+Its state is in memory. A container with a command is a process in its own namespaces, on an overlay
+of its image directory; it is not isolated like a real container. Other containers have no process,
+so one host can run thousands.
 """

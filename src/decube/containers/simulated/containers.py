@@ -1,4 +1,4 @@
-"""Simulated pods and containers, with the processes of those that have a command."""
+"""Simulated sandboxes and containers, with their processes, log files and memory cgroups."""
 
 from __future__ import annotations
 
@@ -11,57 +11,61 @@ from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.containers.simulated.launch_spec import settings_of_command
-from decube.containers.simulated.processes import CannotStart, Streams
+from decube.containers.simulated.launch_spec import exec_launch_spec
+from decube.containers.simulated.processes import SpawnError, StandardStreams
 from decube.kit.errors import Internal
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.containers.simulated.images import ImageSettings
+    from decube.containers.simulated.images import SimulatedImage
     from decube.containers.simulated.namespaces import Namespaces
     from decube.containers.simulated.processes import Process, Sink, Spawner
     from decube.kit.clock import Clock
 
 _OUTPUT_S_MAX: Final = 1.0
-"""Processes that stay after the end of the first one keep its output open."""
+"""How long to drain output after the main process exits: its children can keep the pipes open."""
+_LINE_MAX: Final = 16 * 1024
+_CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
+_CGROUP_V1_MEMORY: Final = _CGROUP_ROOT / "memory"
+_CGROUP_PREFIX: Final = "decube-simulated"
 
 
 @dataclass(eq=False)
-class SimulatedPod:
-    """A pod. `namespaces` is None if it shares all with the machine."""
+class SimulatedSandbox:
+    """A sandbox. `namespaces` is None once it has stopped."""
 
     id: str
     config: pb.PodSandboxConfig
     handler: str
     created_ns: int
     files: dict[str, str]
-    """Files that the runtime writes for its containers, by their place there."""
+    """The host paths of `/etc/hostname` and `/etc/resolv.conf`, by their path in containers."""
     namespaces: Namespaces | None = None
     addresses: list[str] = field(default_factory=list)
     is_ready: bool = True
-    holder: Process | None = None
-    """The first process, if containers see each other's."""
-    holding: asyncio.Lock = field(default_factory=asyncio.Lock)
+    pause_process: Process | None = None
+    """The pause process, which holds a shared PID namespace."""
+    pause_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class SimulatedContainer:
-    """A container. `changed` is called when it starts and when it ends."""
+    """A container. `changed` is called when it starts and when it exits."""
 
     def __init__(  # noqa: PLR0913 - what the runtime knows
         self,
         container_id: str,
-        pod: SimulatedPod,
+        sandbox: SimulatedSandbox,
         config: pb.ContainerConfig,
         *,
-        image: ImageSettings,
-        settings: dict[str, Any],
+        image: SimulatedImage,
+        launch_spec: dict[str, Any],
         clock: Clock,
         changed: Callable[[SimulatedContainer], None],
     ) -> None:
         self.id = container_id
-        self.pod = pod
+        self.sandbox = sandbox
         self.config = config
         self.image = image
         self.created_ns = time.time_ns()
@@ -70,65 +74,67 @@ class SimulatedContainer:
         self.process: Process | None = None
         self.sinks: set[Sink] = set()
         """Attached clients."""
-        self.ended = asyncio.Event()
-        self.streams: Streams | None = None
-        path = Path(pod.config.log_directory, config.log_path) if config.log_path else None
-        self.log_path = path if pod.config.log_directory else None
-        self._settings = settings
+        self.exited = asyncio.Event()
+        self.streams: StandardStreams | None = None
+        path = Path(sandbox.config.log_directory, config.log_path) if config.log_path else None
+        self.log_path = path if sandbox.config.log_directory else None
+        self._launch_spec = launch_spec
         self._clock = clock
         self._changed = changed
-        self._log: Log | None = None
-        self._limit: MemoryLimit | None = None
-        self._work: asyncio.Task[None] | None = None
+        self._log: LogWriter | None = None
+        self._cgroup: MemoryCgroup | None = None
+        self._task: asyncio.Task[None] | None = None
 
     @property
     def command(self) -> list[str]:
         """The command, [] if it has no process."""
-        found: list[str] = self._settings["command"]
-        return found
+        command: list[str] = self._launch_spec["command"]
+        return command
 
     @property
     def state(self) -> pb.ContainerState.ValueType:
-        """What it does."""
+        """The CRI state: created, running or exited."""
         if self.finished_ns:
             return pb.CONTAINER_EXITED
         return pb.CONTAINER_RUNNING if self.started_ns else pb.CONTAINER_CREATED
 
-    async def start(self, spawner: Spawner, processes: str) -> None:
+    async def start(self, spawner: Spawner, pid_namespace: str) -> None:
         """Start the process, if there is a command. Raises `Internal` with the reason."""
         if self.command:
             if bytes_max := self.config.linux.resources.memory_limit_in_bytes:
-                self._limit = MemoryLimit(self.id, bytes_max)
-                self._settings["memory_group"] = self._limit.entrance
-            self._log = Log(self.log_path, self._clock)
-            streams = Streams(has_terminal=self.config.tty, has_input=self.config.stdin)
+                self._cgroup = MemoryCgroup(self.id, bytes_max)
+                self._launch_spec["memory_cgroup"] = self._cgroup.procs_file
+            self._log = LogWriter(self.log_path, self._clock)
+            streams = StandardStreams(has_tty=self.config.tty, has_stdin=self.config.stdin)
             try:
                 self.process = await spawner.start(
-                    self._settings, streams.files, processes=processes
+                    self._launch_spec, streams.files, pid_namespace=pid_namespace
                 )
-            except CannotStart as error:
+            except SpawnError as error:
                 self.started_ns = time.time_ns()
-                self._end(128, "StartError", str(error))
+                self._exit(128, "StartError", str(error))
                 raise Internal(f"failed to create containerd task: {error}") from error
             finally:
                 streams.release()
             self.streams = streams
-            self._work = asyncio.create_task(self._follow(self.process, streams), name="container")
+            self._task = asyncio.create_task(
+                self._supervise(self.process, streams), name="container"
+            )
         self.started_ns = time.time_ns()
         self._changed(self)
 
-    async def _follow(self, process: Process, streams: Streams) -> None:
-        """Write the output until the process has ended."""
-        copying = asyncio.create_task(streams.copy(self._take), name="container-output")
-        await process.ended.wait()
+    async def _supervise(self, process: Process, streams: StandardStreams) -> None:
+        """Copy the output to the log and to attached clients until the process exits."""
+        copying = asyncio.create_task(streams.copy(self._write_output), name="container-output")
+        await process.exited.wait()
         await asyncio.wait((copying,), timeout=_OUTPUT_S_MAX)
         copying.cancel()
-        streams.end_input()
+        streams.close_stdin()
         reason = "Completed" if process.code == 0 else "Error"
-        is_exceeded = self._limit is not None and self._limit.end()
-        self._end(process.code, "OOMKilled" if is_exceeded else reason)
+        is_oom_killed = self._cgroup is not None and self._cgroup.remove()
+        self._exit(process.code, "OOMKilled" if is_oom_killed else reason)
 
-    async def _take(self, stream: str, data: bytes) -> None:
+    async def _write_output(self, stream: str, data: bytes) -> None:
         if self._log is not None:
             self._log.write(stream, data)
         for sink in tuple(self.sinks):
@@ -137,30 +143,30 @@ class SimulatedContainer:
             except ConnectionError:
                 self.sinks.discard(sink)
 
-    def _end(self, code: int, reason: str, message: str = "") -> None:
+    def _exit(self, code: int, reason: str, message: str = "") -> None:
         self.exit_code, self.reason, self.message = code, reason, message
         self.finished_ns = time.time_ns()
         if self._log is not None:
             self._log.close()
-        self.ended.set()
+        self.exited.set()
         self._changed(self)
 
     async def stop(self, grace_s: float) -> None:
-        """Send SIGTERM, and SIGKILL after the grace. Return when it has ended."""
+        """Send SIGTERM, then SIGKILL after the grace period. Return once it has exited."""
         if self.state != pb.CONTAINER_RUNNING:
             return
         if self.process is None:
-            self._end(0, "Completed")
+            self._exit(0, "Completed")
             return
         if grace_s > 0:
             self.process.send(signal.SIGTERM)
             try:
                 async with asyncio.timeout(grace_s):
-                    await self.ended.wait()
+                    await self.exited.wait()
             except TimeoutError:
                 pass
         self.process.send(signal.SIGKILL)
-        await self.ended.wait()
+        await self.exited.wait()
 
     def reopen_log(self) -> None:
         """Write to a new log file."""
@@ -168,30 +174,25 @@ class SimulatedContainer:
             self._log.reopen()
 
     async def execute(
-        self, spawner: Spawner, command: Sequence[str], streams: Streams, *, has_terminal: bool
+        self, spawner: Spawner, command: Sequence[str], streams: StandardStreams, *, has_tty: bool
     ) -> Process | None:
-        """Start another process, None if the container has none. Raises `CannotStart`."""
+        """Start a command in the container; None if it has no process. Raises `SpawnError`."""
         if self.process is None:
             streams.release()
             streams.close()
             return None
-        settings = settings_of_command(
-            self._settings, self.process.pid, command, has_terminal=has_terminal
+        launch_spec = exec_launch_spec(
+            self._launch_spec, self.process.pid, command, has_tty=has_tty
         )
-        place = f"/proc/{self.process.pid}/ns/pid"
+        pid_namespace = f"/proc/{self.process.pid}/ns/pid"
         try:
-            return await spawner.start(settings, streams.files, processes=place)
+            return await spawner.start(launch_spec, streams.files, pid_namespace=pid_namespace)
         finally:
             streams.release()
 
 
-# MERGED Writes what a container prints to its log.
-
-_LINE_MAX: Final = 16 * 1024
-
-
-class Log:
-    """A log file, as `decube.containers.logs` reads it. Without a path, nothing is written."""
+class LogWriter:
+    """Writes a log file in the CRI format. Without a path, output is discarded."""
 
     def __init__(self, path: Path | None, clock: Clock) -> None:
         self._path = path
@@ -200,7 +201,7 @@ class Log:
         self._partial: dict[str, bytes] = {}
 
     def write(self, stream: str, data: bytes) -> None:
-        """Write complete lines, and parts of those that are longer than 16 KiB."""
+        """Write complete lines, and split lines longer than 16 KiB into partial ones."""
         *lines, rest = (self._partial.get(stream, b"") + data).split(b"\n")
         for line in lines:
             self._add(stream, line, is_complete=True)
@@ -212,18 +213,18 @@ class Log:
     def _add(self, stream: str, text: bytes, *, is_complete: bool) -> None:
         if self._file is None:
             return
-        time = self._clock.now().astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
+        timestamp = self._clock.now().astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
         tag = "F" if is_complete else "P"
-        self._file.write(f"{time} {stream} {tag} ".encode() + text + b"\n")
+        self._file.write(f"{timestamp} {stream} {tag} ".encode() + text + b"\n")
 
     def reopen(self) -> None:
-        """Write to a new file, after the last one was renamed."""
+        """Reopen the file after it was rotated."""
         if self._path is not None and self._file is not None:
             self._file.close()
             self._file = self._path.open("ab", buffering=0)
 
     def close(self) -> None:
-        """Write lines without an end, and close the file."""
+        """Flush partial lines and close the file."""
         for stream, rest in self._partial.items():
             if rest:
                 self._add(stream, rest, is_complete=False)
@@ -233,33 +234,26 @@ class Log:
             self._file = None
 
 
-# MERGED The memory limit of a simulated container: a cgroup of either version.
-
-_SECOND: Final = Path("/sys/fs/cgroup")
-_FIRST: Final = _SECOND / "memory"
-_OURS: Final = "decube-simulated"
-
-
-class MemoryLimit:
-    """A group for the processes of one container. Without cgroups there is no limit."""
+class MemoryCgroup:
+    """The memory cgroup (v1 or v2) of one container. Without cgroups there is no limit."""
 
     def __init__(self, name: str, bytes_max: int) -> None:
-        is_first = _FIRST.is_dir()
-        self._group = (_FIRST if is_first else _SECOND) / f"{_OURS}-{name}"
-        self._events = "memory.oom_control" if is_first else "memory.events"
-        self.entrance = ""
-        """The file into which a process writes 0 to be limited."""
+        is_v1 = _CGROUP_V1_MEMORY.is_dir()
+        self._group = (_CGROUP_V1_MEMORY if is_v1 else _CGROUP_ROOT) / f"{_CGROUP_PREFIX}-{name}"
+        self._events = "memory.oom_control" if is_v1 else "memory.events"
+        self.procs_file = ""
+        """The `cgroup.procs` file, to which a process writes 0 to join the cgroup."""
         with suppress(OSError):
             self._group.mkdir()
-            limit = "memory.limit_in_bytes" if is_first else "memory.max"
+            limit = "memory.limit_in_bytes" if is_v1 else "memory.max"
             (self._group / limit).write_text(str(bytes_max))
-            self.entrance = str(self._group / "cgroup.procs")
+            self.procs_file = str(self._group / "cgroup.procs")
 
-    def end(self) -> bool:
-        """Remove the group after its last process. Return whether one was killed for its memory."""
-        is_exceeded = False
+    def remove(self) -> bool:
+        """Remove the empty cgroup, and return whether a process in it was OOM-killed."""
+        is_oom_killed = False
         with suppress(OSError):
             lines = (self._group / self._events).read_text().splitlines()
-            is_exceeded = any(line.startswith("oom_kill ") and line[9:] != "0" for line in lines)
+            is_oom_killed = any(line.startswith("oom_kill ") and line[9:] != "0" for line in lines)
             self._group.rmdir()
-        return is_exceeded
+        return is_oom_killed

@@ -1,4 +1,4 @@
-"""Errors and delays on request: a file names calls of the CRI, and can change at any time.
+"""Fault injection: a YAML file, which can change at any time, makes CRI calls fail or slow.
 
 RunPodSandbox: {message: no address is left}      # fails
 PullImage: {seconds: 5}                           # is slow
@@ -23,7 +23,7 @@ _log = structlog.get_logger("decube.runtime")
 
 
 class Fault(msgspec.Struct, forbid_unknown_fields=True):
-    """What a call does instead of its work, or before it. 0 `times` means always."""
+    """A delay, an error, or both, for an RPC. It applies `times` times, or always if that is 0."""
 
     seconds: float = 0.0
     code: str = ""
@@ -32,64 +32,64 @@ class Fault(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Faults:
-    """The faults of a file, read again when it has changed."""
+    """The faults in a file, reloaded when it changes."""
 
     def __init__(self, file: Path | None) -> None:
         self._file = file
         self._version: object = None
-        self._wanted: dict[str, Fault] = {}
-        self._done: dict[str, int] = {}
+        self._faults: dict[str, Fault] = {}
+        self._counts: dict[str, int] = {}
 
-    def next(self, call: str) -> Fault | None:
-        """Return the fault of a call, None if there is none."""
+    def next(self, method: str) -> Fault | None:
+        """Return the fault for the next call of an RPC, or None."""
         if self._file is not None:
             self._refresh(self._file)
-        found = self._wanted.get(call)
-        if found is None or (found.times and self._done.get(call, 0) >= found.times):
+        fault = self._faults.get(method)
+        if fault is None or (fault.times and self._counts.get(method, 0) >= fault.times):
             return None
-        self._done[call] = self._done.get(call, 0) + 1
-        return found
+        self._counts[method] = self._counts.get(method, 0) + 1
+        return fault
 
     def _refresh(self, file: Path) -> None:
         try:
-            about = file.stat()
-            version = (about.st_mtime_ns, about.st_ino, about.st_size)
+            stat = file.stat()
+            version = (stat.st_mtime_ns, stat.st_ino, stat.st_size)
             if version == self._version:
                 return
             self._version = version
-            self._done.clear()
-            self._wanted = msgspec.yaml.decode(file.read_bytes() or b"{}", type=dict[str, Fault])
+            self._counts.clear()
+            self._faults = msgspec.yaml.decode(file.read_bytes() or b"{}", type=dict[str, Fault])
         except FileNotFoundError:
-            self._wanted = {}
+            self._faults = {}
         except (OSError, msgspec.DecodeError) as error:
             _log.warning("the faults cannot be read", file=str(file), error=str(error))
 
 
-class Answering(grpc.aio.ServerInterceptor):
-    """Applies faults, and turns errors into statuses of gRPC."""
+class FaultInterceptor(grpc.aio.ServerInterceptor):
+    """A gRPC interceptor that injects faults and converts `DecubeError`s to status codes."""
 
     def __init__(self, faults: Faults) -> None:
         self._faults = faults
 
     async def intercept_service(self, continuation: Any, details: Any) -> Any:  # noqa: ANN401
-        """Return the handler of a call, with its fault."""
+        """Wrap the handler of a unary RPC."""
         handler = await continuation(details)
         if handler is None or handler.unary_unary is None:
             return handler
-        name, work = details.method.rpartition("/")[2], handler.unary_unary
+        name, behavior = details.method.rpartition("/")[2], handler.unary_unary
 
-        async def answer(request: Any, context: Any) -> Any:  # noqa: ANN401
+        async def handle(request: Any, context: Any) -> Any:  # noqa: ANN401
             if (fault := self._faults.next(name)) is not None:
                 await asyncio.sleep(fault.seconds)
                 if fault.code or fault.message:
                     code = grpc.StatusCode[fault.code or "UNKNOWN"]
                     await context.abort(code, fault.message or f"{name} fails on request")
             try:
-                return await work(request, context)
+                return await behavior(request, context)
             except DecubeError as error:
                 code = grpc.StatusCode[mapping_of(error).grpc_code]
                 await context.abort(code, error.message)
 
         return grpc.unary_unary_rpc_method_handler(
-            answer, handler.request_deserializer, handler.response_serializer
+            handle, handler.request_deserializer, handler.response_serializer
         )

@@ -1,17 +1,17 @@
-"""The images that a simulated runtime can pull, and those that it has.
+"""The image service of the simulated runtime, and its catalogue of images.
 
-An image is a directory and settings; nothing is downloaded. A file lists them:
+An image is a directory and a configuration; nothing is downloaded. A YAML file lists them:
 
     - names: [localhost/web:1]
-      root: /srv/web            # by default the files of this machine
+      root: /srv/web            # by default the host's files
       command: [httpd, -f]
       environment: {PATH: /bin}
       user: "1000"
     - names: [localhost/private:1]
       problem: 401 Unauthorized # every pull fails
 
-Without such a file every name can be pulled. Such an image has the files of this machine and no
-command: a container of it runs without a process until it is stopped.
+Without that file, every name can be pulled. Such an image has the host's files and no command, so
+its containers run without a process until they are stopped.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-class ImageSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An image. The first name says which images are the same."""
+class SimulatedImage(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An entry of the images file. The image id is derived from the first name."""
 
     names: list[str]
     root: str = "/"
@@ -43,67 +43,65 @@ class ImageSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     user: str = ""
     size_bytes: int = 1 << 20
     problem: str = ""
-    """Why it cannot be pulled."""
+    """If set, every pull fails with this message."""
 
     @property
     def id(self) -> str:
-        """The digest that stands for the image."""
+        """The image id."""
         return f"sha256:{hashlib.sha256(self.names[0].encode()).hexdigest()}"
 
 
-class Catalogue:
-    """Knows images by their names, ids and digests."""
+class ImageCatalogue:
+    """The images that can be pulled and those that are present, by name, id or digest."""
 
     def __init__(self, file: Path | None) -> None:
-        self._offered = None if file is None else _read(file)
-        self.present: dict[str, tuple[ImageSettings, set[str]]] = {}
-        """The images on this machine by their id, each with the names by which it was pulled."""
+        self._pullable = None if file is None else _read(file)
+        self.present: dict[str, tuple[SimulatedImage, set[str]]] = {}
+        """The present images by id, each with the names by which it was pulled."""
 
     def pull(self, name: str) -> str:
         """Add an image, and return its id. Raises `NotFound`."""
         full = full_name(name)
-        if self._offered is None:
-            settings = ImageSettings([full])
-        elif full in self._offered:
-            settings = self._offered[full]
+        if self._pullable is None:
+            image = SimulatedImage([full])
+        elif full in self._pullable:
+            image = self._pullable[full]
         else:
             raise NotFound(f'failed to pull and unpack image "{full}": {full}: not found')
-        if settings.problem:
-            raise Internal(f'failed to pull and unpack image "{full}": {settings.problem}')
-        self.present.setdefault(settings.id, (settings, set()))[1].add(full)
-        return settings.id
+        if image.problem:
+            raise Internal(f'failed to pull and unpack image "{full}": {image.problem}')
+        self.present.setdefault(image.id, (image, set()))[1].add(full)
+        return image.id
 
     def find(self, name: str) -> str | None:
-        """Return the id of an image on this machine."""
+        """Return the id of a present image."""
         if name in self.present:
             return name
         full = full_name(name)
-        found = (
-            one
-            for one, (settings, names) in self.present.items()
+        matches = (
+            image_id
+            for image_id, (image, names) in self.present.items()
             if full in names
-            or name.removeprefix("sha256:") == one.removeprefix("sha256:")
-            or name in digests_of(settings, names)
+            or name.removeprefix("sha256:") == image_id.removeprefix("sha256:")
+            or name in digests_of(image, names)
         )
-        return next(found, None)
+        return next(matches, None)
 
 
-def digests_of(settings: ImageSettings, names: set[str]) -> list[str]:
-    """Return the names of an image with its digest."""
-    plain = {name if "@" in name else f"{name.rpartition(':')[0]}@{settings.id}" for name in names}
-    return sorted(plain)
+def digests_of(image: SimulatedImage, names: set[str]) -> list[str]:
+    """Return the `repo@digest` references of an image."""
+    digests = {name if "@" in name else f"{name.rpartition(':')[0]}@{image.id}" for name in names}
+    return sorted(digests)
 
 
-def _read(file: Path) -> dict[str, ImageSettings]:
+def _read(file: Path) -> dict[str, SimulatedImage]:
     """Return the images of a file by all their names. Raises `Invalid`."""
     try:
-        images = msgspec.yaml.decode(file.read_bytes(), type=list[ImageSettings])
+        images = msgspec.yaml.decode(file.read_bytes(), type=list[SimulatedImage])
     except (OSError, msgspec.DecodeError) as error:
         raise Invalid(f"the images in {file} cannot be read: {error}", field="images") from error
     return {full_name(name): image for image in images for name in image.names}
 
-
-# MERGED The image service of a simulated runtime.
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -114,39 +112,41 @@ if TYPE_CHECKING:
 
 
 class ImageService(ImageServiceServicer):
-    """Answers from a catalogue."""
+    """Serves the CRI's image service from a catalogue."""
 
-    def __init__(self, catalogue: Catalogue, directory: Path) -> None:
+    def __init__(self, catalogue: ImageCatalogue, directory: Path) -> None:
         self._catalogue = catalogue
         self._directory = directory
 
     async def ImageStatus(
         self, request: pb.ImageStatusRequest, _: _Context
     ) -> pb.ImageStatusResponse:
-        """Return an image, or none if it is not here."""
-        found = self._catalogue.find(request.image.image)
-        return pb.ImageStatusResponse(image=None if found is None else self._message(found))
+        """Return an image, or an empty response if it is not present."""
+        image_id = self._catalogue.find(request.image.image)
+        return pb.ImageStatusResponse(image=None if image_id is None else self._message(image_id))
 
     async def PullImage(self, request: pb.PullImageRequest, _: _Context) -> pb.PullImageResponse:
-        """Take an image from the catalogue."""
+        """Mark an image of the catalogue as present."""
         return pb.PullImageResponse(image_ref=self._catalogue.pull(request.image.image))
 
     async def ListImages(self, request: pb.ListImagesRequest, _: _Context) -> pb.ListImagesResponse:
         """Return all images, or the one that the filter names."""
-        wanted = request.filter.image.image
-        found = [self._catalogue.find(wanted)] if wanted else list(self._catalogue.present)
-        return pb.ListImagesResponse(images=[self._message(one) for one in found if one])
+        name = request.filter.image.image
+        image_ids = [self._catalogue.find(name)] if name else list(self._catalogue.present)
+        return pb.ListImagesResponse(
+            images=[self._message(image_id) for image_id in image_ids if image_id]
+        )
 
     async def RemoveImage(
         self, request: pb.RemoveImageRequest, _: _Context
     ) -> pb.RemoveImageResponse:
         """Remove an image with all its names."""
-        if (found := self._catalogue.find(request.image.image)) is not None:
-            del self._catalogue.present[found]
+        if (image_id := self._catalogue.find(request.image.image)) is not None:
+            del self._catalogue.present[image_id]
         return pb.RemoveImageResponse()
 
     async def ImageFsInfo(self, _: pb.ImageFsInfoRequest, __: _Context) -> pb.ImageFsInfoResponse:
-        """Return where images would be, and their size."""
+        """Return the image filesystem and the total size of present images."""
         used = sum(image.size_bytes for image, _ in self._catalogue.present.values())
         usage = pb.FilesystemUsage(
             timestamp=time.time_ns(),
@@ -157,13 +157,13 @@ class ImageService(ImageServiceServicer):
         return pb.ImageFsInfoResponse(image_filesystems=[usage])
 
     def _message(self, image_id: str) -> pb.Image:
-        settings, names = self._catalogue.present[image_id]
-        user = settings.user.partition(":")[0]
+        image, names = self._catalogue.present[image_id]
+        user = image.user.partition(":")[0]
         return pb.Image(
             id=image_id,
             repo_tags=sorted(name for name in names if "@" not in name),
-            repo_digests=digests_of(settings, names),
-            size=settings.size_bytes,
+            repo_digests=digests_of(image, names),
+            size=image.size_bytes,
             uid=pb.Int64Value(value=int(user)) if user.isdecimal() else None,
             username="" if user.isdecimal() else user,
         )

@@ -1,7 +1,7 @@
-"""Becomes a process of a simulated container: enters its namespaces and files, then runs a command.
+"""Starts a process of a simulated container: enters its namespaces and root, then execs.
 
-It runs in a new interpreter without packages, and imports little, so that it starts in 30 ms. File
-3 has the settings, and file 4 gets the reason if the command cannot run.
+It runs in a new interpreter without site packages and imports little, so that it starts in 30 ms.
+It reads the launch spec from file descriptor 3, and writes to descriptor 4 why it failed.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any, Final
 
-SETTINGS, ERRORS = 3, 4
-_SYSTEM: Final = ctypes.CDLL(None, use_errno=True)
-_NEW_MOUNTS: Final = 0x20000
+SPEC_FD, ERROR_FD = 3, 4
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
+_CLONE_NEWNS: Final = 0x20000
 _READ_ONLY, _REMOUNT, _BIND, _RECURSIVE = 1, 0x20, 0x1000, 0x4000
 _PRIVATE, _SLAVE, _SHARED = 1 << 18, 1 << 19, 1 << 20
 _SCRATCH: Final = "/proc/driver"
-"""An empty directory that every machine has, on a mount of its own."""
-_SPREADS: Final = (_PRIVATE, _SLAVE, _SHARED)
-"""What later mounts do, by the number of the CRI."""
-_DROP_BOUND, _NO_NEW_PRIVILEGES, _SIGNAL_AT_PARENT_END = 24, 38, 1
-_KILL: Final = 9
-_SETS_NO_NEW_PRIVILEGES, _UNKNOWN_CALL = 3, -1
-_ACTIONS: Final = {
+"""An empty directory that every host has, on a mount of its own."""
+_PROPAGATION_FLAGS: Final = (_PRIVATE, _SLAVE, _SHARED)
+"""The mount flag for each value of the CRI's `MountPropagation`."""
+_PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS, _PR_SET_PDEATHSIG = 24, 38, 1
+_SIGKILL: Final = 9
+_SCMP_FLTATR_CTL_NNP, _UNKNOWN_SYSCALL = 3, -1
+_SECCOMP_ACTIONS: Final = {
     "SCMP_ACT_ALLOW": 0x7FFF0000,
     "SCMP_ACT_LOG": 0x7FFC0000,
     "SCMP_ACT_ERRNO": 0x00050001,
@@ -44,110 +44,114 @@ _NOT_IN_PATH: Final = "executable file not found in $PATH"
 
 
 def main() -> None:
-    """Run the command of the settings, or report why it cannot."""
+    """Exec the command of the launch spec, or report why that failed."""
     try:
-        with open(SETTINGS, "rb") as file:
-            wanted = marshal.load(file)  # noqa: S302 - the runtime has written it
-        os.set_inheritable(ERRORS, False)  # noqa: FBT003 - the only argument
-        _become(wanted)
+        with open(SPEC_FD, "rb") as file:
+            spec = marshal.load(file)  # noqa: S302 - the runtime has written it
+        os.set_inheritable(ERROR_FD, False)  # noqa: FBT003 - the only argument
+        _exec(spec)
     except (OSError, ValueError) as error:
-        os.write(ERRORS, str(error).encode())
+        os.write(ERROR_FD, str(error).encode())
         sys.exit(127)
 
 
-def _become(wanted: dict[str, Any]) -> None:
-    if wanted["memory_group"]:
-        with open(wanted["memory_group"], "w") as file:
+def _exec(spec: dict[str, Any]) -> None:
+    if spec["memory_cgroup"]:
+        with open(spec["memory_cgroup"], "w") as file:
             file.write("0")
-    library = _prepare_filter(wanted["seccomp"])
-    root = os.open(wanted["root"], os.O_PATH) if wanted["is_present"] else -1
-    for namespace in wanted["namespaces"]:
+    seccomp = _seccomp_filter(spec["seccomp"])
+    root = os.open(spec["root"], os.O_PATH) if spec["is_exec"] else -1
+    for namespace in spec["namespaces"]:
         descriptor = os.open(namespace, os.O_RDONLY)
-        _check(_SYSTEM.setns(descriptor, 0), namespace)
+        _check(_LIBC.setns(descriptor, 0), namespace)
         os.close(descriptor)
     if root >= 0:
         os.fchdir(root)
         os.chroot(".")
     else:
-        _prepare_files(wanted)
-    if wanted["has_terminal"]:
+        _enter_root(spec)
+    if spec["has_tty"]:
         ioctl(0, termios.TIOCSCTTY, 0)
-    directory = wanted["directory"] or "/"
+    directory = spec["directory"] or "/"
     if root < 0:
         os.makedirs(directory, exist_ok=True)
     os.chdir(directory)
-    if library is not None:
-        _check(library[0].seccomp_load(library[1]), "seccomp profile")
-    _limit(wanted)
-    command = wanted["command"]
-    name, paths = command[0], wanted["environment"].get("PATH", "").split(":")
-    places = [name] if "/" in name else [f"{path or '.'}/{name}" for path in paths]
-    found = [place for place in places if os.path.isfile(place) and os.access(place, os.X_OK)]
-    if not found:
+    if seccomp is not None:
+        _check(seccomp[0].seccomp_load(seccomp[1]), "seccomp profile")
+    _drop_privileges(spec)
+    command = spec["command"]
+    name, paths = command[0], spec["environment"].get("PATH", "").split(":")
+    candidates = [name] if "/" in name else [f"{path or '.'}/{name}" for path in paths]
+    executables = [
+        candidate
+        for candidate in candidates
+        if os.path.isfile(candidate) and os.access(candidate, os.X_OK)
+    ]
+    if not executables:
         raise ValueError(f'exec: "{name}": {_ABSENT if "/" in name else _NOT_IN_PATH}')
-    os.execve(found[0], command, wanted["environment"])  # noqa: S606 - what the container wants
+    os.execve(executables[0], command, spec["environment"])  # noqa: S606 - the container's command
 
 
-def _prepare_files(wanted: dict[str, Any]) -> None:
-    """Build the files of a container above those of its image, and change to them."""
-    _check(_SYSTEM.unshare(_NEW_MOUNTS), "new mounts")
-    # The machine must not see the mounts of the container, but its other mounts can be shared.
+def _enter_root(spec: dict[str, Any]) -> None:
+    """Mount an overlay of the image, `/proc`, `/dev` and the volumes, and chroot into it."""
+    _check(_LIBC.unshare(_CLONE_NEWNS), "new mounts")
+    # Hide the container's mounts from the host, while other mounts can still propagate.
     _mount("none", "/proc", flags=_PRIVATE)
     _mount("tmpfs", _SCRATCH, "tmpfs")
     for name in ("changes", "work", "root"):
         os.mkdir(f"{_SCRATCH}/{name}")
-    layers = f"lowerdir={wanted['root']},upperdir={_SCRATCH}/changes,workdir={_SCRATCH}/work"
+    layers = f"lowerdir={spec['root']},upperdir={_SCRATCH}/changes,workdir={_SCRATCH}/work"
     root = f"{_SCRATCH}/root"
     _mount("overlay", root, "overlay", options=layers)
     for name in ("proc", "dev", "sys", "tmp"):
         os.makedirs(f"{root}/{name}", exist_ok=True)
     _mount("proc", f"{root}/proc", "proc")
-    _bind("/sys", f"{root}/sys", is_read_only=not wanted["is_privileged"])
-    _add_devices(f"{root}/dev", is_privileged=wanted["is_privileged"])
-    for source, place, is_read_only, spread in wanted["mounts"]:
-        _bind(source, root + place, is_read_only=is_read_only, spread=spread)
-    for path in wanted["read_only_paths"]:
+    _bind("/sys", f"{root}/sys", is_read_only=not spec["is_privileged"])
+    _add_devices(f"{root}/dev", is_privileged=spec["is_privileged"])
+    for source, target, is_read_only, propagation in spec["mounts"]:
+        _bind(source, root + target, is_read_only=is_read_only, propagation=propagation)
+    for path in spec["read_only_paths"]:
         if os.path.exists(root + path):
             _bind(root + path, root + path, is_read_only=True)
-    for path in wanted["masked_paths"]:
+    for path in spec["masked_paths"]:
         if os.path.isdir(root + path):
             _mount("tmpfs", root + path, "tmpfs", flags=_READ_ONLY)
         elif os.path.exists(root + path):
             _mount("/dev/null", root + path, flags=_BIND)
-    if wanted["has_read_only_root"]:
+    if spec["has_read_only_root"]:
         _mount("none", root, flags=_REMOUNT | _BIND | _READ_ONLY)
     os.chroot(root)
 
 
-def _add_devices(place: str, *, is_privileged: bool) -> None:
+def _add_devices(target: str, *, is_privileged: bool) -> None:
     if is_privileged:
-        _bind("/dev", place)
+        _bind("/dev", target)
         return
-    _mount("tmpfs", place, "tmpfs")
+    _mount("tmpfs", target, "tmpfs")
     for name in _DEVICES:
-        _bind(f"/dev/{name}", f"{place}/{name}")
-    os.mkdir(f"{place}/shm")
-    os.mkdir(f"{place}/pts")
-    _mount("devpts", f"{place}/pts", "devpts", options="newinstance,ptmxmode=0666,mode=0620")
-    for name, target in (("ptmx", "pts/ptmx"), ("fd", "/proc/self/fd")):
-        os.symlink(target, f"{place}/{name}")
+        _bind(f"/dev/{name}", f"{target}/{name}")
+    os.mkdir(f"{target}/shm")
+    os.mkdir(f"{target}/pts")
+    _mount("devpts", f"{target}/pts", "devpts", options="newinstance,ptmxmode=0666,mode=0620")
+    for name, link_target in (("ptmx", "pts/ptmx"), ("fd", "/proc/self/fd")):
+        os.symlink(link_target, f"{target}/{name}")
 
 
-def _bind(source: str, place: str, *, is_read_only: bool = False, spread: int = 0) -> None:
-    """Show a file or directory of the machine at a place."""
+def _bind(source: str, target: str, *, is_read_only: bool = False, propagation: int = 0) -> None:
+    """Bind-mount a host file or directory at `target`."""
     if os.path.isdir(source):
-        os.makedirs(place, exist_ok=True)
-    elif not os.path.lexists(place):
-        os.makedirs(os.path.dirname(place), exist_ok=True)
-        with open(place, "wb"):
+        os.makedirs(target, exist_ok=True)
+    elif not os.path.lexists(target):
+        os.makedirs(os.path.dirname(target), exist_ok=True)
+        with open(target, "wb"):
             pass
-    _mount(source, place, flags=_BIND | _RECURSIVE)
-    _mount("none", place, flags=_SPREADS[spread] | _RECURSIVE)
+    _mount(source, target, flags=_BIND | _RECURSIVE)
+    _mount("none", target, flags=_PROPAGATION_FLAGS[propagation] | _RECURSIVE)
     if is_read_only:
-        _mount("none", place, flags=_REMOUNT | _BIND | _READ_ONLY)
+        _mount("none", target, flags=_REMOUNT | _BIND | _READ_ONLY)
 
 
-def _prepare_filter(profile: list[Any] | None) -> tuple[ctypes.CDLL, ctypes.c_void_p] | None:
+def _seccomp_filter(profile: list[Any] | None) -> tuple[ctypes.CDLL, ctypes.c_void_p] | None:
     """Return libseccomp with a filter, None without a profile or without the library."""
     if profile is None:
         return None
@@ -157,48 +161,48 @@ def _prepare_filter(profile: list[Any] | None) -> tuple[ctypes.CDLL, ctypes.c_vo
         return None
     library.seccomp_init.restype = ctypes.c_void_p
     default, rules = profile
-    prepared = ctypes.c_void_p(library.seccomp_init(_ACTIONS[default]))
-    library.seccomp_attr_set(prepared, _SETS_NO_NEW_PRIVILEGES, 0)
+    prepared = ctypes.c_void_p(library.seccomp_init(_SECCOMP_ACTIONS[default]))
+    library.seccomp_attr_set(prepared, _SCMP_FLTATR_CTL_NNP, 0)
     for name, action in rules:
-        number = library.seccomp_syscall_resolve_name(name.encode())
-        if action != default and number != _UNKNOWN_CALL:
-            library.seccomp_rule_add_array(prepared, _ACTIONS[action], number, 0, None)
+        syscall = library.seccomp_syscall_resolve_name(name.encode())
+        if action != default and syscall != _UNKNOWN_SYSCALL:
+            library.seccomp_rule_add_array(prepared, _SECCOMP_ACTIONS[action], syscall, 0, None)
     return library, prepared
 
 
-def _limit(wanted: dict[str, Any]) -> None:
-    """Give up what the command must not have."""
-    user, group, groups, home = _identity(wanted["user"], wanted["group"])
-    wanted["environment"].setdefault("HOME", home)
-    for number in range(_CAPABILITIES_MAX):
-        if not wanted["capabilities"] >> number & 1:
-            _SYSTEM.prctl(_DROP_BOUND, number, 0, 0, 0)
-    os.setgroups([*groups, *wanted["groups"]])
+def _drop_privileges(spec: dict[str, Any]) -> None:
+    """Drop capabilities and switch to the container's user and groups."""
+    user, group, groups, home = _identity(spec["user"], spec["group"])
+    spec["environment"].setdefault("HOME", home)
+    for capability in range(_CAPABILITIES_MAX):
+        if not spec["capabilities"] >> capability & 1:
+            _LIBC.prctl(_PR_CAPBSET_DROP, capability, 0, 0, 0)
+    os.setgroups([*groups, *spec["groups"]])
     os.setgid(group)
     os.setuid(user)
-    if wanted["no_new_privileges"]:
-        _SYSTEM.prctl(_NO_NEW_PRIVILEGES, 1, 0, 0, 0)
-    _SYSTEM.prctl(_SIGNAL_AT_PARENT_END, _KILL, 0, 0, 0)
+    if spec["no_new_privileges"]:
+        _LIBC.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+    _LIBC.prctl(_PR_SET_PDEATHSIG, _SIGKILL, 0, 0, 0)
 
 
 def _identity(user: str, group: str) -> tuple[int, int, list[int], str]:
-    """Return user, group, further groups and home of `NAME`, `UID` or `USER:GROUP`."""
-    user, _, own_group = (user or "0").partition(":")
-    group = group or own_group
-    users, groups = (_lines(f"/etc/{name}") for name in ("passwd", "group"))
-    found = next((one for one in users if user in (one[0], one[2])), None)
-    if found is None and not user.isdecimal():
+    """Resolve `NAME`, `UID` or `USER:GROUP` to uid, gid, supplemental groups and home."""
+    user, _, user_group = (user or "0").partition(":")
+    group = group or user_group
+    users, groups = (_read_entries(f"/etc/{name}") for name in ("passwd", "group"))
+    passwd = next((entry for entry in users if user in (entry[0], entry[2])), None)
+    if passwd is None and not user.isdecimal():
         raise ValueError(f"unable to find user {user}: no matching entries in passwd file")
-    name, _, uid, gid, _, home, *_ = found or (user, "", user, "0", "", "/", "")
+    name, _, uid, gid, _, home, *_ = passwd or (user, "", user, "0", "", "/", "")
     if group and not group.isdecimal():
-        gid = next((one[2] for one in groups if one[0] == group), "")
+        gid = next((entry[2] for entry in groups if entry[0] == group), "")
         if not gid:
             raise ValueError(f"unable to find group {group}: no matching entries in group file")
-    further = [int(one[2]) for one in groups if name in one[3].split(",")]
-    return int(uid), int(group if group.isdecimal() else gid), further, home or "/"
+    supplemental = [int(entry[2]) for entry in groups if name in entry[3].split(",")]
+    return int(uid), int(group if group.isdecimal() else gid), supplemental, home or "/"
 
 
-def _lines(path: str) -> list[list[str]]:
+def _read_entries(path: str) -> list[list[str]]:
     try:
         with open(path) as file:
             return [line.rstrip("\n").split(":") for line in file if ":" in line]
@@ -206,15 +210,17 @@ def _lines(path: str) -> list[list[str]]:
         return []
 
 
-def _mount(source: str, place: str, kind: str = "", *, flags: int = 0, options: str = "") -> None:
-    words = (os.fsencode(one) if one else None for one in (source, place, kind))
-    _check(_SYSTEM.mount(*words, flags, options.encode() or None), place)
+def _mount(
+    source: str, target: str, filesystem: str = "", *, flags: int = 0, options: str = ""
+) -> None:
+    words = (os.fsencode(word) if word else None for word in (source, target, filesystem))
+    _check(_LIBC.mount(*words, flags, options.encode() or None), target)
 
 
-def _check(result: int, what: str) -> None:
+def _check(result: int, filename: str) -> None:
     if result:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), what)
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code), filename)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""Starts the processes of simulated containers, and notices their end.
+"""Spawns the processes of simulated containers, and connects their standard streams.
 
-One thread starts all processes. It first enters or creates the process namespace that the next one
-gets, which a thread can do for its children only. Linux ends the processes with this thread.
+One thread spawns all processes. It first enters or creates the PID namespace for the next one,
+which affects only its children. Linux kills the processes when this thread exits.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
 from decube.containers.simulated import launcher
-from decube.containers.simulated.namespaces import SYSTEM, check
+from decube.containers.simulated.namespaces import LIBC, check
 from decube.kit.memory_files import memory_file
 
 if TYPE_CHECKING:
@@ -28,59 +28,64 @@ if TYPE_CHECKING:
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
-_NEW_PROCESSES: Final = 0x20000000
+_CLONE_NEWPID: Final = 0x20000000
 _REASON_MAX: Final = 4096
-_ABOVE_TARGETS: Final = 10
-"""Files are copied to numbers from here, so that none is overwritten before it is passed on."""
+_SPARE_FD_MIN: Final = 10
+"""Descriptors are first duplicated to this number or above, so that `dup2` overwrites none."""
+_READ_BYTES: Final = 1 << 16
 
 
-class CannotStart(Exception):
-    """A command cannot run. The text is the reason."""
+class SpawnError(Exception):
+    """A command failed to start; the message says why."""
 
 
 class Process:
-    """A process of a container. `code` is 128 + the number of a signal that ended it."""
+    """A process of a container. If a signal killed it, `code` is 128 + the signal number."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self.code = 0
-        self.ended = asyncio.Event()
+        self.exited = asyncio.Event()
         self._descriptor = os.pidfd_open(pid)
-        asyncio.get_running_loop().add_reader(self._descriptor, self._end)
+        asyncio.get_running_loop().add_reader(self._descriptor, self._reap)
 
-    def _end(self) -> None:
+    def _reap(self) -> None:
         asyncio.get_running_loop().remove_reader(self._descriptor)
-        found = os.waitid(os.P_PIDFD, self._descriptor, os.WEXITED)
+        result = os.waitid(os.P_PIDFD, self._descriptor, os.WEXITED)
         os.close(self._descriptor)
-        if found is not None:
-            is_exit = found.si_code == os.CLD_EXITED
-            self.code = found.si_status if is_exit else 128 + found.si_status
-        self.ended.set()
+        if result is not None:
+            is_exit = result.si_code == os.CLD_EXITED
+            self.code = result.si_status if is_exit else 128 + result.si_status
+        self.exited.set()
 
-    def send(self, number: int) -> None:
-        """Send a signal, unless it has ended."""
-        if not self.ended.is_set():
-            signal.pidfd_send_signal(self._descriptor, number)
+    def send(self, signal_number: int) -> None:
+        """Send a signal, unless the process has exited."""
+        if not self.exited.is_set():
+            signal.pidfd_send_signal(self._descriptor, signal_number)
 
 
 class Spawner:
-    """Starts processes, one after the other."""
+    """Spawns processes from a single thread."""
 
     def __init__(self) -> None:
         self._thread = ThreadPoolExecutor(1, "runtime-spawner")
 
     async def start(
-        self, settings: Mapping[str, Any], streams: Sequence[int], *, processes: str
+        self, launch_spec: Mapping[str, Any], streams: Sequence[int], *, pid_namespace: str
     ) -> Process:
-        """Start a process with three files as its streams. Raises `CannotStart`.
+        """Start a process with the descriptors of stdin, stdout and stderr. Raises `SpawnError`.
 
-        `processes` is the file of the process namespace that it enters, "" for a new one.
+        `pid_namespace` is the path of the namespace to enter, "" for a new one.
         """
         loop = asyncio.get_running_loop()
         reader, writer = os.pipe()
         try:
             pid = await loop.run_in_executor(
-                self._thread, _spawn, marshal.dumps(dict(settings)), (*streams, writer), processes
+                self._thread,
+                _spawn,
+                marshal.dumps(dict(launch_spec)),
+                (*streams, writer),
+                pid_namespace,
             )
         finally:
             os.close(writer)
@@ -92,35 +97,36 @@ class Spawner:
             loop.remove_reader(reader)
             reason = errors.read(_REASON_MAX).decode(errors="replace")
         if reason:
-            await process.ended.wait()
-            raise CannotStart(reason)
+            await process.exited.wait()
+            raise SpawnError(reason)
         return process
 
-    async def call(self, work: Callable[_P, _T], *arguments: _P.args, **_: _P.kwargs) -> _T:
-        """Run a function that changes the namespaces of its thread, and restores them."""
-        return await asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
+    async def call(self, function: Callable[_P, _T], *arguments: _P.args, **_: _P.kwargs) -> _T:
+        """Run a function in the spawner thread. It may switch namespaces, but must switch back."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
     def close(self) -> None:
-        """End all processes."""
+        """Stop the thread, which kills all processes."""
         self._thread.shutdown()
 
 
-def _spawn(settings: bytes, files: Sequence[int], processes: str) -> int:
+def _spawn(launch_spec: bytes, files: Sequence[int], pid_namespace: str) -> int:
     """Start the launcher, and return its process id."""
-    place = processes or "/proc/self/ns/pid"
-    with Path(place).open("rb") as namespace:
-        check(SYSTEM.setns(namespace.fileno(), _NEW_PROCESSES))
-    if not processes:
-        check(SYSTEM.unshare(_NEW_PROCESSES))
+    path = pid_namespace or "/proc/self/ns/pid"
+    with Path(path).open("rb") as namespace:
+        check(LIBC.setns(namespace.fileno(), _CLONE_NEWPID))
+    if not pid_namespace:
+        check(LIBC.unshare(_CLONE_NEWPID))
     copies: list[int] = []
-    memory = memory_file("settings")
+    spec_file = memory_file("settings")
     try:
-        os.write(memory, settings)
-        os.lseek(memory, 0, os.SEEK_SET)
+        os.write(spec_file, launch_spec)
+        os.lseek(spec_file, 0, os.SEEK_SET)
         copies += [
-            fcntl.fcntl(one, fcntl.F_DUPFD_CLOEXEC, _ABOVE_TARGETS) for one in (*files, memory)
+            fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, _SPARE_FD_MIN)
+            for descriptor in (*files, spec_file)
         ]
-        targets = (0, 1, 2, launcher.ERRORS, launcher.SETTINGS)
+        targets = (0, 1, 2, launcher.ERROR_FD, launcher.SPEC_FD)
         actions = [
             (os.POSIX_SPAWN_DUP2, source, target)
             for source, target in zip(copies, targets, strict=True)
@@ -135,11 +141,9 @@ def _spawn(settings: bytes, files: Sequence[int], processes: str) -> int:
             setsigdef=signal.valid_signals(),
         )
     finally:
-        for one in (*copies, memory):
-            os.close(one)
+        for descriptor in (*copies, spec_file):
+            os.close(descriptor)
 
-
-# MERGED The input and output of one process: pipes, or a terminal.
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -147,49 +151,47 @@ if TYPE_CHECKING:
     Sink = Callable[[str, bytes], Awaitable[None]]
     """Gets the name of a stream, `stdout` or `stderr`, and data."""
 
-_BYTES: Final = 1 << 16
 
+class StandardStreams:
+    """The pipes or the pty of a process. `files` are the child's stdin, stdout and stderr."""
 
-class Streams:
-    """Files for a new process in `files`, and this side of them."""
-
-    def __init__(self, *, has_terminal: bool, has_input: bool) -> None:
+    def __init__(self, *, has_tty: bool, has_stdin: bool) -> None:
         self._outputs: dict[str, int]
         self._input: int | None
-        if has_terminal:
-            own, other = os.openpty()
-            self.files = (other, os.dup(other), os.dup(other))
-            self._outputs, self._input = {"stdout": own}, os.dup(own)
+        if has_tty:
+            master, slave = os.openpty()
+            self.files = (slave, os.dup(slave), os.dup(slave))
+            self._outputs, self._input = {"stdout": master}, os.dup(master)
         else:
             output, errors = os.pipe(), os.pipe()
-            given, self._input = (
-                os.pipe() if has_input else (os.open(os.devnull, os.O_RDONLY), None)
+            stdin, self._input = (
+                os.pipe() if has_stdin else (os.open(os.devnull, os.O_RDONLY), None)
             )
-            self.files = (given, output[1], errors[1])
+            self.files = (stdin, output[1], errors[1])
             self._outputs = {"stdout": output[0], "stderr": errors[0]}
-        for one in (*self._outputs.values(), self._input):
-            if one is not None:
-                os.set_blocking(one, False)
+        for descriptor in (*self._outputs.values(), self._input):
+            if descriptor is not None:
+                os.set_blocking(descriptor, False)
 
     def release(self) -> None:
-        """Close the files of the process, after it has started or failed to."""
-        for one in self.files:
-            os.close(one)
+        """Close the child's descriptors, after it has started or failed to."""
+        for descriptor in self.files:
+            os.close(descriptor)
 
     def close(self) -> None:
-        """Close this side of streams that are not copied."""
-        self.end_input()
-        for one in self._outputs.values():
-            os.close(one)
+        """Close the parent's descriptors, if `copy` will not be called."""
+        self.close_stdin()
+        for descriptor in self._outputs.values():
+            os.close(descriptor)
 
     async def copy(self, sink: Sink) -> None:
-        """Pass all output on until its end."""
+        """Pass all output to `sink` until EOF."""
         async with asyncio.TaskGroup() as tasks:
             for name, descriptor in self._outputs.items():
                 tasks.create_task(_copy(name, descriptor, sink), name=f"runtime-{name}")
 
     async def write(self, data: bytes) -> None:
-        """Send input. What the process does not read any more is lost."""
+        """Write to stdin. Data is dropped once the process has closed it."""
         loop = asyncio.get_running_loop()
         while data and self._input is not None:
             try:
@@ -202,10 +204,10 @@ class Streams:
                 finally:
                     loop.remove_writer(descriptor)
             except OSError:
-                self.end_input()
+                self.close_stdin()
 
-    def end_input(self) -> None:
-        """Let the process see the end of its input."""
+    def close_stdin(self) -> None:
+        """Close stdin, so that the process reads EOF."""
         if self._input is not None:
             os.close(self._input)
             self._input = None
@@ -226,10 +228,10 @@ async def _copy(name: str, descriptor: int, sink: Sink) -> None:
             await ready.wait()
             ready.clear()
             try:
-                data = os.read(descriptor, _BYTES)
+                data = os.read(descriptor, _READ_BYTES)
             except BlockingIOError:
                 continue
-            except OSError:  # the last process of a terminal has ended
+            except OSError:  # the last process of a terminal has exited
                 data = b""
             if not data:
                 return

@@ -1,4 +1,4 @@
-"""The simulated machine: starts, stops and removes pods and containers."""
+"""The state of the simulated runtime: it starts, stops and removes sandboxes and containers."""
 
 from __future__ import annotations
 
@@ -9,46 +9,46 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.simulated.containers import SimulatedContainer, SimulatedPod
-from decube.containers.simulated.images import ImageSettings
-from decube.containers.simulated.launch_spec import settings_of
-from decube.containers.simulated.namespaces import KINDS, create_namespaces, socket_in
-from decube.containers.simulated.processes import CannotStart, Spawner, Streams
-from decube.containers.simulated.statuses import Events
+from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
+from decube.containers.simulated.images import SimulatedImage
+from decube.containers.simulated.launch_spec import container_launch_spec
+from decube.containers.simulated.namespaces import CLONE_FLAGS, create_namespaces, socket_in
+from decube.containers.simulated.processes import Spawner, SpawnError, StandardStreams
+from decube.containers.simulated.statuses import ContainerEvents
 from decube.kit.errors import AlreadyExists, Internal, Invalid, NotFound, Unavailable
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.containers.simulated.images import Catalogue
+    from decube.containers.simulated.images import ImageCatalogue
     from decube.containers.simulated.network import CniNetwork
     from decube.containers.simulated.processes import Process
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
 
-_OWN_PROCESSES: Final = "/proc/self/ns/pid"
-_OWN_NETWORK: Final = "/proc/self/ns/net"
+_HOST_PID_NAMESPACE: Final = "/proc/self/ns/pid"
+_HOST_NETWORK_NAMESPACE: Final = "/proc/self/ns/net"
 _OUTPUT_S_MAX: Final = 1.0
-_OWN_ADDRESS: Final = "127.0.0.1"
-_HOLDER: Final = ("sleep", "infinity")
-"""The first process of a pod whose containers see each other's processes."""
+_LOOPBACK: Final = "127.0.0.1"
+_PAUSE_COMMAND: Final = ("sleep", "infinity")
+"""The pause process of a sandbox with a shared PID namespace."""
 
 
-class Machine:
-    """All pods and containers. `networks` is None if pods share the machine's network."""
+class SimulatedRuntime:
+    """All sandboxes and containers. `networks` is None if sandboxes use the host network."""
 
     def __init__(
         self,
-        catalogue: Catalogue,
+        catalogue: ImageCatalogue,
         networks: CniNetwork | None,
         directory: Path,
         clock: Clock,
         ids: Ids,
     ) -> None:
-        self.pods: dict[str, SimulatedPod] = {}
+        self.sandboxes: dict[str, SimulatedSandbox] = {}
         self.containers: dict[str, SimulatedContainer] = {}
-        self.events = Events()
+        self.events = ContainerEvents()
         self._catalogue = catalogue
         self._networks = networks
         self._directory = directory
@@ -57,92 +57,100 @@ class Machine:
         self._spawner = Spawner()
 
     def network_problem(self) -> str:
-        """Return why pods cannot have a network, "" if they can."""
+        """Return why the pod network is not ready, "" if it is."""
         return self._networks.problem() if self._networks else ""
 
-    async def run_pod(self, config: pb.PodSandboxConfig, handler: str) -> SimulatedPod:
-        """Start a pod. Raises `DecubeError`."""
+    async def run_sandbox(self, config: pb.PodSandboxConfig, handler: str) -> SimulatedSandbox:
+        """Start a sandbox. Raises `DecubeError`."""
         if handler:
             raise Invalid(f'no runtime for "{handler}" is configured', field="runtime_handler")
-        if any(pod.config.metadata == config.metadata for pod in self.pods.values()):
+        if any(sandbox.config.metadata == config.metadata for sandbox in self.sandboxes.values()):
             raise AlreadyExists(f"a pod {config.metadata.name} with this uid and attempt exists")
         options = config.linux.security_context.namespace_options
         kinds = {"uts"} | ({"ipc"} if options.ipc != pb.NODE else set())
         has_network = self._networks is not None and options.network != pb.NODE
         kinds |= {"net"} if has_network else set()
-        pod_id = self._new_id()
-        pod = SimulatedPod(pod_id, config, handler, time.time_ns(), {})
-        pod.files = write_files(self._directory / pod_id, config)
+        sandbox_id = self._new_id()
+        sandbox = SimulatedSandbox(sandbox_id, config, handler, time.time_ns(), {})
+        sandbox.files = _write_sandbox_files(self._directory / sandbox_id, config)
         hostname = config.hostname
         try:
-            pod.namespaces = await self._spawner.call(
+            sandbox.namespaces = await self._spawner.call(
                 create_namespaces,
-                frozenset(kinds & KINDS.keys()),
+                frozenset(kinds & CLONE_FLAGS.keys()),
                 hostname,
                 dict(config.linux.sysctls),
             )
         except OSError as error:
             raise Internal(f"failed to create namespaces of a pod: {error}") from error
-        self.pods[pod_id] = pod
+        self.sandboxes[sandbox_id] = sandbox
         if has_network and self._networks is not None:
-            place = pod.namespaces.places["net"]
+            netns_path = sandbox.namespaces.paths["net"]
             try:
-                pod.addresses = await self._networks.add(pod_id, place, config.port_mappings)
+                sandbox.addresses = await self._networks.add(
+                    sandbox_id, netns_path, config.port_mappings
+                )
             except Unavailable:
-                del self.pods[pod_id]
-                pod.namespaces.close()
+                del self.sandboxes[sandbox_id]
+                sandbox.namespaces.close()
                 raise
         elif options.network != pb.NODE:
-            pod.addresses = [_OWN_ADDRESS]
-        return pod
+            sandbox.addresses = [_LOOPBACK]
+        return sandbox
 
-    async def stop_pod(self, pod: SimulatedPod) -> None:
-        """Kill the containers of a pod, and free its addresses. Can be repeated."""
-        if not pod.is_ready:
+    async def stop_sandbox(self, sandbox: SimulatedSandbox) -> None:
+        """Kill the containers of a sandbox and release its IPs. Idempotent."""
+        if not sandbox.is_ready:
             return
-        pod.is_ready = False
-        own = [one for one in self.containers.values() if one.pod is pod]
-        await asyncio.gather(*(one.stop(0) for one in own))
-        if pod.holder is not None:
-            pod.holder.send(signal.SIGKILL)
-            await pod.holder.ended.wait()
-        if pod.namespaces is not None:
-            place = pod.namespaces.places.get("net")
-            if place and self._networks is not None:
-                await self._networks.remove(pod.id, place, pod.config.port_mappings)
-            pod.namespaces.close()
-            pod.namespaces = None
+        sandbox.is_ready = False
+        containers = [
+            container for container in self.containers.values() if container.sandbox is sandbox
+        ]
+        await asyncio.gather(*(container.stop(0) for container in containers))
+        if sandbox.pause_process is not None:
+            sandbox.pause_process.send(signal.SIGKILL)
+            await sandbox.pause_process.exited.wait()
+        if sandbox.namespaces is not None:
+            netns_path = sandbox.namespaces.paths.get("net")
+            if netns_path and self._networks is not None:
+                await self._networks.remove(sandbox.id, netns_path, sandbox.config.port_mappings)
+            sandbox.namespaces.close()
+            sandbox.namespaces = None
 
-    async def remove_pod(self, pod: SimulatedPod) -> None:
-        """Stop a pod, and forget it with its containers."""
-        await self.stop_pod(pod)
-        for container in [one for one in self.containers.values() if one.pod is pod]:
+    async def remove_sandbox(self, sandbox: SimulatedSandbox) -> None:
+        """Stop and remove a sandbox with its containers."""
+        await self.stop_sandbox(sandbox)
+        for container in [
+            member for member in self.containers.values() if member.sandbox is sandbox
+        ]:
             await self.remove(container)
-        self.pods.pop(pod.id, None)
-        shutil.rmtree(self._directory / pod.id, ignore_errors=True)
+        self.sandboxes.pop(sandbox.id, None)
+        shutil.rmtree(self._directory / sandbox.id, ignore_errors=True)
 
-    def create(self, pod: SimulatedPod, config: pb.ContainerConfig) -> SimulatedContainer:
+    def create(self, sandbox: SimulatedSandbox, config: pb.ContainerConfig) -> SimulatedContainer:
         """Create a container. Raises `DecubeError`."""
-        if pod.namespaces is None:
-            raise Unavailable(f"sandbox container {pod.id} is not running")
+        if sandbox.namespaces is None:
+            raise Unavailable(f"sandbox container {sandbox.id} is not running")
         image_id = self._catalogue.find(config.image.image)
         if image_id is None:
             raise NotFound(f'failed to resolve image "{config.image.image}": not found')
-        others = (one.config for one in self.containers.values() if one.pod is pod)
-        if any(one.metadata == config.metadata for one in others):
+        siblings = (
+            sibling.config for sibling in self.containers.values() if sibling.sandbox is sandbox
+        )
+        if any(sibling.metadata == config.metadata for sibling in siblings):
             raise AlreadyExists(f"a container {config.metadata.name} with this attempt exists")
         security = config.linux.security_context
         if security.HasField("run_as_group") and not security.HasField("run_as_user"):
             raise Invalid("run_as_group needs run_as_user", field="run_as_group")
         image, _ = self._catalogue.present[image_id]
-        settings = settings_of(config, image, pod.namespaces.places, pod.files)
-        settings["environment"].setdefault("HOSTNAME", pod.config.hostname)
+        launch_spec = container_launch_spec(config, image, sandbox.namespaces.paths, sandbox.files)
+        launch_spec["environment"].setdefault("HOSTNAME", sandbox.config.hostname)
         container = SimulatedContainer(
             self._new_id(),
-            pod,
+            sandbox,
             config,
             image=image,
-            settings=settings,
+            launch_spec=launch_spec,
             clock=self._clock,
             changed=self.events.report,
         )
@@ -155,34 +163,36 @@ class Machine:
         if container.state != pb.CONTAINER_CREATED:
             raise Unavailable(f"container {container.id} has already started")
         options = container.config.linux.security_context.namespace_options
-        processes = _OWN_PROCESSES if options.pid == pb.NODE else ""
+        pid_namespace = _HOST_PID_NAMESPACE if options.pid == pb.NODE else ""
         if options.pid == pb.POD and container.command:
-            processes = await self._processes_of(container.pod)
+            pid_namespace = await self._pid_namespace_of(container.sandbox)
         elif options.pid == pb.TARGET:
             target = self.containers.get(options.target_id)
             if target is None or target.process is None:
                 raise NotFound(f"the target container {options.target_id} has no process")
-            processes = f"/proc/{target.process.pid}/ns/pid"
-        await container.start(self._spawner, processes)
+            pid_namespace = f"/proc/{target.process.pid}/ns/pid"
+        await container.start(self._spawner, pid_namespace)
 
-    async def _processes_of(self, pod: SimulatedPod) -> str:
-        """Return the process namespace of a pod, which lives as long as its first process."""
-        async with pod.holding:
-            if pod.holder is None:
-                streams = Streams(has_terminal=False, has_input=False)
-                config = pb.ContainerConfig(command=_HOLDER)
-                settings = settings_of(config, ImageSettings(["pause"]), {}, {})
+    async def _pid_namespace_of(self, sandbox: SimulatedSandbox) -> str:
+        """Return the path of a sandbox's PID namespace, and start its pause process if needed."""
+        async with sandbox.pause_lock:
+            if sandbox.pause_process is None:
+                streams = StandardStreams(has_tty=False, has_stdin=False)
+                config = pb.ContainerConfig(command=_PAUSE_COMMAND)
+                launch_spec = container_launch_spec(config, SimulatedImage(["pause"]), {}, {})
                 try:
-                    pod.holder = await self._spawner.start(settings, streams.files, processes="")
-                except CannotStart as error:
+                    sandbox.pause_process = await self._spawner.start(
+                        launch_spec, streams.files, pid_namespace=""
+                    )
+                except SpawnError as error:
                     raise Internal(f"no first process: {error}") from error
                 finally:
                     streams.release()
                     streams.close()
-        return f"/proc/{pod.holder.pid}/ns/pid"
+        return f"/proc/{sandbox.pause_process.pid}/ns/pid"
 
     async def remove(self, container: SimulatedContainer) -> None:
-        """Kill and forget a container."""
+        """Kill and remove a container."""
         await container.stop(0)
         if self.containers.pop(container.id, None) is not None:
             self.events.report(container, is_removed=True)
@@ -191,37 +201,39 @@ class Machine:
         self,
         container: SimulatedContainer,
         command: Sequence[str],
-        streams: Streams,
+        streams: StandardStreams,
         *,
-        has_terminal: bool,
+        has_tty: bool,
     ) -> Process | None:
-        """Start a command in a running container. Raises `CannotStart`."""
-        return await container.execute(self._spawner, command, streams, has_terminal=has_terminal)
+        """Start a command in a running container. Raises `SpawnError`."""
+        return await container.execute(self._spawner, command, streams, has_tty=has_tty)
 
     async def run_command(
-        self, container: SimulatedContainer, command: Sequence[str], limit_s: int
+        self, container: SimulatedContainer, command: Sequence[str], timeout_s: int
     ) -> tuple[int, dict[str, bytes]]:
-        """Run a command to its end; return its exit code and output. Raises `DecubeError`."""
+        """Run a command until it exits; return its exit code and output. Raises `DecubeError`."""
         output = {"stdout": b"", "stderr": b""}
 
-        async def take(stream: str, data: bytes) -> None:
+        async def collect(stream: str, data: bytes) -> None:
             output[stream] += data
 
-        streams = Streams(has_terminal=False, has_input=False)
+        streams = StandardStreams(has_tty=False, has_stdin=False)
         try:
-            process = await self.execute(container, command, streams, has_terminal=False)
-        except CannotStart as error:
+            process = await self.execute(container, command, streams, has_tty=False)
+        except SpawnError as error:
             raise Internal(f"failed to exec in container: {error}") from error
         if process is None:
             return 0, output
-        copying = asyncio.create_task(streams.copy(take), name="runtime-command")
+        copying = asyncio.create_task(streams.copy(collect), name="runtime-command")
         try:
-            async with asyncio.timeout(limit_s or None):
-                await process.ended.wait()
+            async with asyncio.timeout(timeout_s or None):
+                await process.exited.wait()
             # Its children can keep the output open.
             await asyncio.wait((copying,), timeout=_OUTPUT_S_MAX)
         except TimeoutError:
-            raise Unavailable(f"failed to exec in container: timeout {limit_s}s exceeded") from None
+            raise Unavailable(
+                f"failed to exec in container: timeout {timeout_s}s exceeded"
+            ) from None
         finally:
             process.send(signal.SIGKILL)
             copying.cancel()
@@ -229,23 +241,27 @@ class Machine:
         return process.code, output
 
     async def connect(
-        self, pod: SimulatedPod, port: int
+        self, sandbox: SimulatedSandbox, port: int
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Connect to a port on the loopback address of a pod. Raises `OSError`."""
-        place = _OWN_NETWORK if pod.namespaces is None else pod.namespaces.places.get("net")
-        opened = await self._spawner.call(socket_in, place or _OWN_NETWORK)
-        opened.setblocking(False)  # noqa: FBT003 - the only argument
+        """Connect to a port on the loopback address of a sandbox. Raises `OSError`."""
+        netns_path = (
+            _HOST_NETWORK_NAMESPACE
+            if sandbox.namespaces is None
+            else sandbox.namespaces.paths.get("net")
+        )
+        connection = await self._spawner.call(socket_in, netns_path or _HOST_NETWORK_NAMESPACE)
+        connection.setblocking(False)  # noqa: FBT003 - the only argument
         try:
-            await asyncio.get_running_loop().sock_connect(opened, (_OWN_ADDRESS, port))
+            await asyncio.get_running_loop().sock_connect(connection, (_LOOPBACK, port))
         except OSError:
-            opened.close()
+            connection.close()
             raise
-        return await asyncio.open_connection(sock=opened)
+        return await asyncio.open_connection(sock=connection)
 
     async def close(self) -> None:
-        """Remove all pods."""
-        for pod in list(self.pods.values()):
-            await self.remove_pod(pod)
+        """Remove all sandboxes."""
+        for sandbox in list(self.sandboxes.values()):
+            await self.remove_sandbox(sandbox)
         self._spawner.close()
 
     def _new_id(self) -> str:
@@ -253,27 +269,24 @@ class Machine:
         return (self._ids.uid() + self._ids.uid()).replace("-", "")
 
 
-# MERGED The files that a runtime writes for the containers of a pod.
-
-
-def write_files(directory: Path, config: pb.PodSandboxConfig) -> dict[str, str]:
-    """Write name and name servers of a pod; return the files by their place in containers."""
+def _write_sandbox_files(directory: Path, config: pb.PodSandboxConfig) -> dict[str, str]:
+    """Write `hostname` and `resolv.conf`; return their host paths by their path in containers."""
     directory.mkdir(parents=True)
-    wanted = {"/etc/hostname": f"{config.hostname}\n", "/etc/resolv.conf": _resolver(config)}
-    found = {}
-    for place, text in wanted.items():
-        file = directory / Path(place).name
+    contents = {"/etc/hostname": f"{config.hostname}\n", "/etc/resolv.conf": _resolv_conf(config)}
+    sources = {}
+    for target, text in contents.items():
+        file = directory / Path(target).name
         file.write_text(text)
-        found[place] = str(file)
-    return found
+        sources[target] = str(file)
+    return sources
 
 
-def _resolver(config: pb.PodSandboxConfig) -> str:
+def _resolv_conf(config: pb.PodSandboxConfig) -> str:
     if not config.HasField("dns_config"):
-        own = Path("/etc/resolv.conf")
-        return own.read_text() if own.exists() else ""
-    names = config.dns_config
-    lines = [f"search {' '.join(names.searches)}"] if names.searches else []
-    lines += [f"nameserver {one}" for one in names.servers]
-    lines += [f"options {' '.join(names.options)}"] if names.options else []
+        host_file = Path("/etc/resolv.conf")
+        return host_file.read_text() if host_file.exists() else ""
+    dns = config.dns_config
+    lines = [f"search {' '.join(dns.searches)}"] if dns.searches else []
+    lines += [f"nameserver {server}" for server in dns.servers]
+    lines += [f"options {' '.join(dns.options)}"] if dns.options else []
     return "".join(f"{line}\n" for line in lines)

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from decube.containers.simulated.faults import Answering, Faults
-from decube.containers.simulated.images import Catalogue, ImageService
+from decube.containers.simulated.faults import FaultInterceptor, Faults
+from decube.containers.simulated.images import ImageCatalogue, ImageService
 from decube.containers.simulated.network import CniNetwork
-from decube.containers.simulated.runtime import Machine
+from decube.containers.simulated.runtime import SimulatedRuntime
 from decube.containers.simulated.runtime_service import RuntimeService
 from decube.containers.simulated.streaming import StreamingServer
 from decube.kit.clock import SystemClock
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, kw_only=True)
 class SimulatedRuntimeOptions:
-    """Without `cni`, pods have the network of the machine."""
+    """The socket and input files of the runtime. Without `cni`, pods use the host network."""
 
     socket: Path
     images: Path | None = None
@@ -38,16 +38,16 @@ class SimulatedRuntimeOptions:
 
 
 async def serve(options: SimulatedRuntimeOptions, ready: Callable[[], None]) -> None:
-    """Serve until cancelled, then remove all pods. Raises `DecubeError`."""
-    catalogue, ids = Catalogue(options.images), RandomIds()
+    """Serve the CRI until cancelled, then remove all sandboxes. Raises `DecubeError`."""
+    catalogue, ids = ImageCatalogue(options.images), RandomIds()
     networks = None if options.cni is None else CniNetwork(options.cni)
     with tempfile.TemporaryDirectory(prefix="decube-runtime-") as name:
         directory = Path(name)
-        machine = Machine(catalogue, networks, directory, SystemClock(), ids)
-        streaming = StreamingServer(machine, ids)
+        runtime = SimulatedRuntime(catalogue, networks, directory, SystemClock(), ids)
+        streaming = StreamingServer(runtime, ids)
         await streaming.start()
-        server = grpc.aio.server(interceptors=(Answering(Faults(options.faults)),))
-        add_RuntimeServiceServicer_to_server(RuntimeService(machine, streaming), server)
+        server = grpc.aio.server(interceptors=(FaultInterceptor(Faults(options.faults)),))
+        add_RuntimeServiceServicer_to_server(RuntimeService(runtime, streaming), server)
         add_ImageServiceServicer_to_server(ImageService(catalogue, directory), server)
         options.socket.unlink(missing_ok=True)
         server.add_insecure_port(f"unix://{options.socket.absolute()}")
@@ -58,5 +58,5 @@ async def serve(options: SimulatedRuntimeOptions, ready: Callable[[], None]) -> 
         finally:
             await server.stop(None)
             streaming.close()
-            await machine.close()
+            await runtime.close()
             options.socket.unlink(missing_ok=True)

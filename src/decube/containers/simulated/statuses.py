@@ -1,4 +1,4 @@
-"""What a simulated runtime answers about its pods and containers."""
+"""The simulated runtime's CRI messages: sandbox and container statuses, stats and events."""
 
 from __future__ import annotations
 
@@ -13,56 +13,62 @@ from decube.pb.cri import runtime_pb2 as pb
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.containers.simulated.containers import SimulatedContainer, SimulatedPod
+    from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
 
 _TICK_NS: Final = 10**9 // os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
-_TIMES: Final = slice(11, 15)
-"""Own time and that of ended children, each of the program and of the system."""
-_PAGES: Final = 21
+_CPU_TIME_FIELDS: Final = slice(11, 15)
+"""`utime`, `stime`, `cutime` and `cstime` in `/proc/PID/stat`."""
+_RSS_FIELD: Final = 21
+_QUEUED_MAX: Final = 10_000
+_EVENT_TYPES: Final = {
+    pb.CONTAINER_CREATED: pb.CONTAINER_CREATED_EVENT,
+    pb.CONTAINER_RUNNING: pb.CONTAINER_STARTED_EVENT,
+    pb.CONTAINER_EXITED: pb.CONTAINER_STOPPED_EVENT,
+}
 
 
-def state_of(pod: SimulatedPod) -> pb.PodSandboxState.ValueType:
-    """Return whether a pod runs."""
-    return pb.SANDBOX_READY if pod.is_ready else pb.SANDBOX_NOTREADY
+def state_of(sandbox: SimulatedSandbox) -> pb.PodSandboxState.ValueType:
+    """Return whether a sandbox is ready, as a CRI state."""
+    return pb.SANDBOX_READY if sandbox.is_ready else pb.SANDBOX_NOTREADY
 
 
-def pod_summary(pod: SimulatedPod) -> pb.PodSandbox:
-    """Return a pod for a list."""
+def sandbox_summary(sandbox: SimulatedSandbox) -> pb.PodSandbox:
+    """Return the entry of a sandbox in `ListPodSandbox`."""
     return pb.PodSandbox(
-        id=pod.id,
-        metadata=pod.config.metadata,
-        state=state_of(pod),
-        created_at=pod.created_ns,
-        labels=pod.config.labels,
-        annotations=pod.config.annotations,
+        id=sandbox.id,
+        metadata=sandbox.config.metadata,
+        state=state_of(sandbox),
+        created_at=sandbox.created_ns,
+        labels=sandbox.config.labels,
+        annotations=sandbox.config.annotations,
     )
 
 
-def pod_status(pod: SimulatedPod) -> pb.PodSandboxStatus:
-    """Return all about a pod."""
-    first, *others = pod.addresses or [""]
-    options = pod.config.linux.security_context.namespace_options
+def sandbox_status(sandbox: SimulatedSandbox) -> pb.PodSandboxStatus:
+    """Return the `PodSandboxStatus` of a sandbox."""
+    first, *others = sandbox.addresses or [""]
+    options = sandbox.config.linux.security_context.namespace_options
     return pb.PodSandboxStatus(
-        id=pod.id,
-        metadata=pod.config.metadata,
-        state=state_of(pod),
-        created_at=pod.created_ns,
+        id=sandbox.id,
+        metadata=sandbox.config.metadata,
+        state=state_of(sandbox),
+        created_at=sandbox.created_ns,
         network=pb.PodSandboxNetworkStatus(
-            ip=first, additional_ips=[pb.PodIP(ip=one) for one in others]
+            ip=first, additional_ips=[pb.PodIP(ip=ip) for ip in others]
         ),
         linux=pb.LinuxPodSandboxStatus(namespaces=pb.Namespace(options=options)),
-        labels=pod.config.labels,
-        annotations=pod.config.annotations,
-        runtime_handler=pod.handler,
+        labels=sandbox.config.labels,
+        annotations=sandbox.config.annotations,
+        runtime_handler=sandbox.handler,
     )
 
 
 def container_summary(container: SimulatedContainer) -> pb.Container:
-    """Return a container for a list."""
+    """Return the entry of a container in `ListContainers`."""
     return pb.Container(
         id=container.id,
-        pod_sandbox_id=container.pod.id,
+        pod_sandbox_id=container.sandbox.id,
         metadata=container.config.metadata,
         image=container.config.image,
         image_ref=container.image.id,
@@ -75,7 +81,7 @@ def container_summary(container: SimulatedContainer) -> pb.Container:
 
 
 def container_status(container: SimulatedContainer) -> pb.ContainerStatus:
-    """Return all about a container."""
+    """Return the `ContainerStatus` of a container."""
     return pb.ContainerStatus(
         id=container.id,
         metadata=container.config.metadata,
@@ -97,15 +103,15 @@ def container_status(container: SimulatedContainer) -> pb.ContainerStatus:
 
 
 def container_stats(container: SimulatedContainer) -> pb.ContainerStats:
-    """Return what the first process of a container uses."""
+    """Return the CPU and memory usage of a container's main process."""
     now_ns, ticks, pages = time.time_ns(), 0, 0
     if container.process is not None:
         try:
             text = Path(f"/proc/{container.process.pid}/stat").read_text()
-        except OSError:  # it has just ended
+        except OSError:  # It has just exited.
             text = ""
         if fields := text.rpartition(")")[2].split():
-            ticks, pages = sum(map(int, fields[_TIMES])), int(fields[_PAGES])
+            ticks, pages = sum(map(int, fields[_CPU_TIME_FIELDS])), int(fields[_RSS_FIELD])
     return pb.ContainerStats(
         attributes=pb.ContainerAttributes(
             id=container.id,
@@ -123,30 +129,20 @@ def container_stats(container: SimulatedContainer) -> pb.ContainerStats:
     )
 
 
-# MERGED Reports what happens to containers to all clients that ask.
-
-_WAITING_MAX: Final = 10_000
-_KINDS: Final = {
-    pb.CONTAINER_CREATED: pb.CONTAINER_CREATED_EVENT,
-    pb.CONTAINER_RUNNING: pb.CONTAINER_STARTED_EVENT,
-    pb.CONTAINER_EXITED: pb.CONTAINER_STOPPED_EVENT,
-}
-
-
-class Events:
-    """A queue for each client. One that is too slow misses events."""
+class ContainerEvents:
+    """Broadcasts container events to `GetContainerEvents` clients. A slow client misses events."""
 
     def __init__(self) -> None:
         self._queues: set[asyncio.Queue[pb.ContainerEventResponse]] = set()
 
     def report(self, container: SimulatedContainer, *, is_removed: bool = False) -> None:
-        """Report the state of a container, or that it is gone."""
-        kind = pb.CONTAINER_DELETED_EVENT if is_removed else _KINDS[container.state]
+        """Broadcast the state of a container, or its deletion."""
+        event_type = pb.CONTAINER_DELETED_EVENT if is_removed else _EVENT_TYPES[container.state]
         event = pb.ContainerEventResponse(
             container_id=container.id,
-            container_event_type=kind,
+            container_event_type=event_type,
             created_at=time.time_ns(),
-            pod_sandbox_status=pod_status(container.pod),
+            pod_sandbox_status=sandbox_status(container.sandbox),
             containers_statuses=[container_status(container)],
         )
         for queue in self._queues:
@@ -154,8 +150,8 @@ class Events:
                 queue.put_nowait(event)
 
     async def follow(self) -> AsyncIterator[pb.ContainerEventResponse]:
-        """Yield all events from here on."""
-        queue: asyncio.Queue[pb.ContainerEventResponse] = asyncio.Queue(_WAITING_MAX)
+        """Yield all future events."""
+        queue: asyncio.Queue[pb.ContainerEventResponse] = asyncio.Queue(_QUEUED_MAX)
         self._queues.add(queue)
         try:
             while True:

@@ -1,6 +1,6 @@
-"""The server of a simulated runtime for `exec`, `attach` and port-forward.
+"""The simulated runtime's streaming server for `exec`, `attach` and port forwarding.
 
-It listens on loopback. A call of the CRI creates an address that works once.
+It listens on loopback and speaks SPDY. Each CRI call registers a URL that works once.
 """
 
 from __future__ import annotations
@@ -11,36 +11,39 @@ import signal
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.containers.simulated.processes import CannotStart, Streams
-from decube.containers.simulated.spdy import Connection
+from decube.containers.simulated.processes import SpawnError, StandardStreams
+from decube.containers.simulated.spdy import SpdyConnection
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.containers.simulated.containers import SimulatedContainer, SimulatedPod
+    from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
     from decube.containers.simulated.processes import Sink
-    from decube.containers.simulated.runtime import Machine
-    from decube.containers.simulated.spdy import Stream
+    from decube.containers.simulated.runtime import SimulatedRuntime
+    from decube.containers.simulated.spdy import SpdyStream
 
 if TYPE_CHECKING:
-    from decube.containers.simulated.runtime import Machine
+    from decube.containers.simulated.runtime import SimulatedRuntime
     from decube.kit.ids import Ids
 
     _Request = pb.ExecRequest | pb.AttachRequest | pb.PortForwardRequest
 
-_OFFERED_MAX: Final = 1000
+_PENDING_MAX: Final = 1000
 _HEAD_S_MAX: Final = 10.0
 _PROTOCOLS: Final = ("v4.channel.k8s.io", "portforward.k8s.io")
+_OPEN_S_MAX: Final = 30.0
+_READ_BYTES: Final = 1 << 16
+_SUCCESS: Final = {"metadata": {}, "status": "Success"}
 
 
 class StreamingServer:
-    """Serves the addresses that it has offered."""
+    """Serves the streaming URLs that CRI calls have returned."""
 
-    def __init__(self, machine: Machine, ids: Ids) -> None:
-        self._machine = machine
+    def __init__(self, runtime: SimulatedRuntime, ids: Ids) -> None:
+        self._runtime = runtime
         self._ids = ids
-        self._offered: dict[str, _Request] = {}
+        self._pending: dict[str, _Request] = {}
         self._server: asyncio.Server
         self._address = ""
 
@@ -51,15 +54,15 @@ class StreamingServer:
         self._address = f"http://{host}:{port}"
 
     def close(self) -> None:
-        """Listen no more."""
+        """Stop listening."""
         self._server.close()
 
     def offer(self, request: _Request) -> str:
-        """Return an address for a request."""
-        if len(self._offered) >= _OFFERED_MAX:
-            del self._offered[next(iter(self._offered))]
+        """Register a request and return its single-use URL."""
+        if len(self._pending) >= _PENDING_MAX:
+            del self._pending[next(iter(self._pending))]
         path = f"/{self._ids.token()}"
-        self._offered[path] = request
+        self._pending[path] = request
         return self._address + path
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -67,106 +70,106 @@ class StreamingServer:
             with suppress(OSError, asyncio.IncompleteReadError, TimeoutError):
                 async with asyncio.timeout(_HEAD_S_MAX):
                     head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-                await self._answer(head, reader, writer)
+                await self._upgrade(head, reader, writer)
         finally:
             writer.close()
 
-    async def _answer(
+    async def _upgrade(
         self, head: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         lines = head.lower().splitlines()[1:]
         path = head.split()[1]
-        fields = [(name, value.strip()) for name, _, value in (one.partition(":") for one in lines)]
+        fields = [
+            (name, value.strip()) for name, _, value in (line.partition(":") for line in lines)
+        ]
         if ("upgrade", "spdy/3.1") not in fields:
             # Clients then try SPDY instead of WebSocket.
-            refusal = "HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
-            writer.write(refusal.encode())
+            rejection = "HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+            writer.write(rejection.encode())
             return
-        request = self._offered.pop(path, None)
+        request = self._pending.pop(path, None)
         if request is None:
             writer.write(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n")
             return
         protocol = _PROTOCOLS[isinstance(request, pb.PortForwardRequest)]
-        answer = ("HTTP/1.1 101 Switching Protocols", "connection: Upgrade", "upgrade: SPDY/3.1")
+        response = ("HTTP/1.1 101 Switching Protocols", "connection: Upgrade", "upgrade: SPDY/3.1")
         writer.write(
-            "\r\n".join((*answer, f"x-stream-protocol-version: {protocol}\r\n\r\n")).encode()
+            "\r\n".join((*response, f"x-stream-protocol-version: {protocol}\r\n\r\n")).encode()
         )
-        connection = Connection(reader, writer)
+        connection = SpdyConnection(reader, writer)
         if isinstance(request, pb.PortForwardRequest):
-            await forward(self._machine, request, connection)
+            await _serve_port_forward(self._runtime, request, connection)
         else:
-            await run(self._machine, request, connection)
+            await _serve_process(self._runtime, request, connection)
 
 
-# MERGED What clients do over the streams of a connection: run a command, attach, or reach ports.
-
-_OPEN_S_MAX: Final = 30.0
-_BYTES: Final = 1 << 16
-_SUCCESS: Final = {"metadata": {}, "status": "Success"}
-
-
-async def run(
-    machine: Machine, request: pb.ExecRequest | pb.AttachRequest, connection: Connection
+async def _serve_process(
+    runtime: SimulatedRuntime,
+    request: pb.ExecRequest | pb.AttachRequest,
+    connection: SpdyConnection,
 ) -> None:
-    """Serve `exec` or `attach` until the process or the client ends."""
+    """Serve `exec` or `attach` until the process exits or the client disconnects."""
     accepted = connection.accept()
-    streams = await _named(accepted, request)
-    rest = asyncio.create_task(_drain(accepted), name="runtime-connection")
-    container = machine.containers[request.container_id]
+    streams = await _accept_streams(accepted, request)
+    draining = asyncio.create_task(_drain(accepted), name="runtime-connection")
+    container = runtime.containers[request.container_id]
 
-    async def take(name: str, data: bytes) -> None:
+    async def send_output(name: str, data: bytes) -> None:
         if name in streams:
             await streams[name].send(data)
 
     if isinstance(request, pb.ExecRequest):
-        work = _execute(machine, request, streams, take)
+        session = _execute(runtime, request, streams, send_output)
     else:
-        work = _attach(container, streams, take)
-    working = asyncio.create_task(work, name="runtime-session")
-    await asyncio.wait((working, rest), return_when=asyncio.FIRST_COMPLETED)
-    if working.done():
-        await streams["error"].send(json.dumps(working.result()).encode())
+        session = _attach(container, streams, send_output)
+    session_task = asyncio.create_task(session, name="runtime-session")
+    await asyncio.wait((session_task, draining), return_when=asyncio.FIRST_COMPLETED)
+    if session_task.done():
+        await streams["error"].send(json.dumps(session_task.result()).encode())
         for stream in streams.values():
             await stream.finish()
         # The client closes the connection when it has read everything.
-        await asyncio.wait((rest,), timeout=_OPEN_S_MAX)
-    working.cancel()
-    rest.cancel()
-    await asyncio.gather(working, rest, return_exceptions=True)
+        await asyncio.wait((draining,), timeout=_OPEN_S_MAX)
+    session_task.cancel()
+    draining.cancel()
+    await asyncio.gather(session_task, draining, return_exceptions=True)
 
 
-async def _named(
-    accepted: AsyncIterator[Stream], request: pb.ExecRequest | pb.AttachRequest
-) -> dict[str, Stream]:
-    """Wait for all streams that a client opens at first."""
-    wanted = {"error"} | ({"resize"} if request.tty else set())
-    wanted |= {name for name in ("stdin", "stdout", "stderr") if getattr(request, name)}
+async def _accept_streams(
+    accepted: AsyncIterator[SpdyStream], request: pb.ExecRequest | pb.AttachRequest
+) -> dict[str, SpdyStream]:
+    """Wait for the streams that the request needs, and return them by `streamtype`."""
+    expected = {"error"} | ({"resize"} if request.tty else set())
+    expected |= {name for name in ("stdin", "stdout", "stderr") if getattr(request, name)}
     if request.tty:
-        wanted.discard("stderr")
-    found: dict[str, Stream] = {}
+        expected.discard("stderr")
+    streams: dict[str, SpdyStream] = {}
     async with asyncio.timeout(_OPEN_S_MAX):
-        while wanted - found.keys():
+        while expected - streams.keys():
             stream = await anext(accepted, None)
             if stream is None:
                 raise ConnectionResetError("the client has gone")
-            found[stream.headers.get("streamtype", "")] = stream
-    return found
+            streams[stream.headers.get("streamtype", "")] = stream
+    return streams
 
 
-async def _drain(accepted: AsyncIterator[Stream]) -> None:
+async def _drain(accepted: AsyncIterator[SpdyStream]) -> None:
     async for _ in accepted:
         pass
 
 
 async def _execute(
-    machine: Machine, request: pb.ExecRequest, streams: dict[str, Stream], take: Sink
+    runtime: SimulatedRuntime,
+    request: pb.ExecRequest,
+    streams: dict[str, SpdyStream],
+    send_output: Sink,
 ) -> dict[str, Any]:
-    """Run a command, and return how it ended for the client."""
-    container = machine.containers[request.container_id]
-    own = Streams(has_terminal=request.tty, has_input=request.stdin)
+    """Run a command, and return the `Status` for the client's error stream."""
+    container = runtime.containers[request.container_id]
+    stdio = StandardStreams(has_tty=request.tty, has_stdin=request.stdin)
     try:
-        process = await machine.execute(container, request.cmd, own, has_terminal=request.tty)
-    except CannotStart as error:
+        process = await runtime.execute(container, request.cmd, stdio, has_tty=request.tty)
+    except SpawnError as error:
         return {
             "metadata": {},
             "status": "Failure",
@@ -175,15 +178,15 @@ async def _execute(
         }
     if process is None:
         return _SUCCESS
-    feeding = asyncio.create_task(_feed(streams, own), name="runtime-input")
+    feeding = asyncio.create_task(_forward_input(streams, stdio), name="runtime-input")
     try:
-        await own.copy(take)
-        await process.ended.wait()
+        await stdio.copy(send_output)
+        await process.exited.wait()
     finally:
         process.send(signal.SIGKILL)
         feeding.cancel()
         await asyncio.gather(feeding, return_exceptions=True)
-        own.end_input()
+        stdio.close_stdin()
     if not process.code:
         return _SUCCESS
     causes = [{"reason": "ExitCode", "message": str(process.code)}]
@@ -197,71 +200,79 @@ async def _execute(
 
 
 async def _attach(
-    container: SimulatedContainer, streams: dict[str, Stream], take: Sink
+    container: SimulatedContainer, streams: dict[str, SpdyStream], send_output: Sink
 ) -> dict[str, Any]:
-    """Follow the first process of a container until it ends."""
-    container.sinks.add(take)
-    feeding = asyncio.create_task(_feed(streams, container.streams), name="runtime-input")
+    """Attach to the main process of a container until it exits."""
+    container.sinks.add(send_output)
+    feeding = asyncio.create_task(_forward_input(streams, container.streams), name="runtime-input")
     try:
         if "stdin" in streams and container.config.stdin_once:
             await asyncio.wait((feeding,))
-        await container.ended.wait()
+        await container.exited.wait()
     finally:
-        container.sinks.discard(take)
+        container.sinks.discard(send_output)
         feeding.cancel()
         await asyncio.gather(feeding, return_exceptions=True)
     return _SUCCESS
 
 
-async def _feed(streams: dict[str, Stream], own: Streams | None) -> None:
-    """Pass input and sizes of the terminal to a process."""
-    if own is None:
+async def _forward_input(streams: dict[str, SpdyStream], stdio: StandardStreams | None) -> None:
+    """Forward stdin and terminal sizes to a process."""
+    if stdio is None:
         return
 
     async def feed() -> None:
         while data := await streams["stdin"].receive():
-            await own.write(data)
-        own.end_input()
+            await stdio.write(data)
+        stdio.close_stdin()
 
     async def resize() -> None:
         while data := await streams["resize"].receive():
             size = json.loads(data)
-            own.resize(size["Width"], size["Height"])
+            stdio.resize(size["Width"], size["Height"])
 
-    wanted = [work() for name, work in (("stdin", feed), ("resize", resize)) if name in streams]
-    await asyncio.gather(*wanted)
+    copiers = [
+        copier() for name, copier in (("stdin", feed), ("resize", resize)) if name in streams
+    ]
+    await asyncio.gather(*copiers)
 
 
-async def forward(machine: Machine, request: pb.PortForwardRequest, connection: Connection) -> None:
-    """Connect each pair of streams with the port of a pod that it names."""
-    pod = machine.pods[request.pod_sandbox_id]
-    errors: dict[str, Stream] = {}
-    working: set[asyncio.Task[None]] = set()
+async def _serve_port_forward(
+    runtime: SimulatedRuntime, request: pb.PortForwardRequest, connection: SpdyConnection
+) -> None:
+    """Connect each pair of data and error streams to the sandbox port that it names."""
+    sandbox = runtime.sandboxes[request.pod_sandbox_id]
+    errors: dict[str, SpdyStream] = {}
+    tasks: set[asyncio.Task[None]] = set()
     try:
         async for stream in connection.accept():
-            number = stream.headers.get("requestid", "")
+            request_id = stream.headers.get("requestid", "")
             if stream.headers.get("streamtype") == "error":
-                errors[number] = stream
-            elif number in errors:
+                errors[request_id] = stream
+            elif request_id in errors:
                 port = int(stream.headers["port"])
-                work = _connect(machine, pod, port, stream, errors.pop(number))
-                task = asyncio.create_task(work, name="runtime-port")
-                working.add(task)
-                task.add_done_callback(working.discard)
+                forwarding = _connect(runtime, sandbox, port, stream, errors.pop(request_id))
+                task = asyncio.create_task(forwarding, name="runtime-port")
+                tasks.add(task)
+                task.add_done_callback(tasks.discard)
     finally:
-        for task in working:
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*working, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _connect(
-    machine: Machine, pod: SimulatedPod, port: int, stream: Stream, errors: Stream
+    runtime: SimulatedRuntime,
+    sandbox: SimulatedSandbox,
+    port: int,
+    stream: SpdyStream,
+    errors: SpdyStream,
 ) -> None:
     try:
-        reader, writer = await machine.connect(pod, port)
+        reader, writer = await runtime.connect(sandbox, port)
     except OSError as error:
-        text = f"failed to connect to localhost:{port} inside pod {pod.id}: {error.strerror}"
-        await errors.send(text.encode())
+        message = f"failed to connect to localhost:{port} inside pod {sandbox.id}: {error.strerror}"
+        await errors.send(message.encode())
     else:
         await _exchange(stream, reader, writer)
     await errors.finish()
@@ -269,9 +280,9 @@ async def _connect(
 
 
 async def _exchange(
-    stream: Stream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    stream: SpdyStream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Copy both ways until the server has sent everything."""
+    """Copy in both directions until the server in the sandbox closes the connection."""
 
     async def send() -> None:
         while data := await stream.receive():
@@ -281,7 +292,7 @@ async def _exchange(
 
     sending = asyncio.create_task(send(), name="runtime-port-input")
     try:
-        while data := await reader.read(_BYTES):
+        while data := await reader.read(_READ_BYTES):
             await stream.send(data)
     except ConnectionError:
         pass

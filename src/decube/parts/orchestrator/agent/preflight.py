@@ -15,7 +15,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.containers.client import ContainerRuntime
-from decube.containers.containerd_config import PLUGINS, can_raise_priority, version_in
+from decube.containers.containerd_config import (
+    CNI_PLUGIN_DIRECTORIES,
+    can_lower_oom_score,
+    parse_version,
+)
 from decube.containers.managed_containerd import ManagedContainerd
 from decube.containers.types import SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
@@ -104,7 +108,7 @@ class Settings(NamedTuple):
     def plugins(self) -> list[str]:
         """The directories in which the runtime looks for CNI plugins."""
         cni = self.values.get("cni") or {}
-        found = cni.get("binDirs") or [*filter(None, [cni.get("binDir")])] or PLUGINS
+        found = cni.get("binDirs") or [*filter(None, [cni.get("binDir")])] or CNI_PLUGIN_DIRECTORIES
         return [str(directory) for directory in found]
 
     @property
@@ -114,7 +118,7 @@ class Settings(NamedTuple):
 
     def place(self, part: str = "") -> str:
         """Return where `config.toml` has the settings of pods."""
-        is_first = version_in(self.version).major == 1
+        is_first = parse_version(self.version).major == 1
         name = "io.containerd.grpc.v1.cri" if is_first else "io.containerd.cri.v1.runtime"
         return f'[plugins."{name}"{part}] of {_SETTINGS}'
 
@@ -134,7 +138,7 @@ def _without_runtime(socket: Path, error: DecubeError) -> Requirement:
 def _of_the_machine(settings: Settings) -> Iterator[Requirement]:
     problem = find_cgroup_problem(Path("/sys/fs/cgroup"))
     yield Requirement("cgroups", problem is None, *(problem or ("complete",)))
-    is_free = can_raise_priority() or bool(settings.values.get("restrictOOMScoreAdj"))
+    is_free = can_lower_oom_score() or bool(settings.values.get("restrictOOMScoreAdj"))
     yield Requirement(
         "oom_score_adj",
         is_free,
@@ -156,7 +160,7 @@ def _plugins(settings: Settings) -> Requirement:
         return Requirement("CNI plugins", is_met=True, found="complete")
     found = f"missing in {', '.join(used)}: {', '.join(missing)}"
     remedy = "apt-get install containernetworking-plugins"
-    for place in PLUGINS:
+    for place in CNI_PLUGIN_DIRECTORIES:
         if not _missing_plugins([place]):
             remedy = f'set bin_dir = "{place}" in {settings.place(".cni")}'
     return Requirement("CNI plugins", is_met=False, found=found, remedy=remedy)

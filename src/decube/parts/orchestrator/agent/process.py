@@ -156,7 +156,7 @@ def _optional_work(
     """Return the tasks that only some agents have."""
     work: dict[str, Work] = {}
     if containerd.is_own():
-        work["containerd"] = partial(containerd.keep, clock)
+        work["containerd"] = partial(containerd.supervise, clock)
     if options.heartbeats:
         beat = partial(send_heartbeats, options.heartbeats, about, options.heartbeat_s, clock)
         work["heartbeats"] = beat

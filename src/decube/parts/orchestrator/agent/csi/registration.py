@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import structlog
 
+from decube.client.kubernetes.resource import Resource
 from decube.containers.rpc import connect, response_of
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.agent.csi.client import Driver

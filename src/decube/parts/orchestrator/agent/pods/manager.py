@@ -190,6 +190,6 @@ def _states(pods: list[Sandbox], containers: list[ContainerInstance]) -> _States
         if pod.id in uids:
             found.setdefault(pod.uid, set()).add((pod.id, pod.is_ready))
     for run in containers:
-        if run.pod_id in uids:
-            found[uids[run.pod_id]].add((run.id, run.state))
+        if run.sandbox_id in uids:
+            found[uids[run.sandbox_id]].add((run.id, run.state))
     return found

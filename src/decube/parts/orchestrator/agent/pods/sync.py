@@ -68,11 +68,11 @@ class Starter:
         else:
             # Others can then have the volumes of a pod that has ended.
             await node.volumes.csi.unmount(pod["metadata"]["uid"])
-            await node.runtime.stop_sandbox(step.pod_id)
+            await node.runtime.stop_sandbox(step.sandbox_id)
 
     async def _start_pod(self, pod: Object, attempt: int, runs: Runs) -> None:
         """Start the pod itself, after its former attempts have given their addresses back."""
-        node, used = self._node, {run.pod_id for run in runs.containers}
+        node, used = self._node, {run.sandbox_id for run in runs.containers}
         for old in runs.pods:
             await (node.runtime.stop_sandbox if old.id in used else node.runtime.remove_sandbox)(
                 old.id

@@ -62,21 +62,21 @@ def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> Sandbo
             POD_UID_LABEL: metadata["uid"],
         },
         annotations=metadata.get("annotations", {}),
-        names=names_of(pod, facts.dns, facts.domain),
+        dns=names_of(pod, facts.dns, facts.domain),
         ports=tuple(
             _ports([*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"]])
         ),
         runtime_handler=handler,
         uses_host_network=bool(spec.get("hostNetwork")),
-        uses_host_processes=bool(spec.get("hostPID")),
+        uses_host_pid=bool(spec.get("hostPID")),
         uses_host_ipc=bool(spec.get("hostIPC")),
-        shares_processes=bool(spec.get("shareProcessNamespace")),
+        shares_pid_namespace=bool(spec.get("shareProcessNamespace")),
         sysctls={one["name"]: one["value"] for one in security.get("sysctls", ())},
         security=SecurityOptions(
             is_privileged=is_privileged,
             user=security.get("runAsUser"),
             group=security.get("runAsGroup"),
-            groups=_groups(security),
+            supplemental_groups=_groups(security),
             seccomp=_seccomp(security.get("seccompProfile")),
             se_linux=security.get("seLinuxOptions") or {},
         ),
@@ -91,7 +91,7 @@ class Materials(NamedTuple):
 
     environment: Mapping[str, str]
     mounts: tuple[Mount, ...]
-    observes: str = ""
+    target_container_id: str = ""
     image_user: str = ""
 
 
@@ -116,7 +116,7 @@ def container_of(
         log_name=f"{name}/{attempt}.log",
         command=_expanded(container.get("command"), environment),
         arguments=_expanded(container.get("args"), environment),
-        directory=container.get("workingDir", ""),
+        working_directory=container.get("workingDir", ""),
         environment=environment,
         mounts=materials.mounts,
         labels={
@@ -130,15 +130,15 @@ def container_of(
             IMAGE: container["image"],
             MESSAGE_POLICY: container.get("terminationMessagePolicy", "File"),
         },
-        has_input=bool(container.get("stdin")),
-        has_input_once=bool(container.get("stdinOnce")),
-        has_terminal=bool(container.get("tty")),
+        has_stdin=bool(container.get("stdin")),
+        has_stdin_once=bool(container.get("stdinOnce")),
+        has_tty=bool(container.get("tty")),
         memory_bytes=_amount(limits, "memory").value,
         cpus=_amount(limits, "cpu").milli / 1000,
         cpu_shares=min(max(_SHARES_MIN, shares), _SHARES_MAX),
-        oom_score=_oom_score(pod, requests, memory_bytes),
+        oom_score_adj=_oom_score(pod, requests, memory_bytes),
         security=security_of(pod, container, materials.image_user),
-        observes=materials.observes,
+        target_container_id=materials.target_container_id,
     )
 
 
@@ -164,15 +164,15 @@ def security_of(pod: Object, container: Object, image_user: str) -> SecurityOpti
             user = int(image_user or 0)
     return SecurityOptions(
         is_privileged=is_privileged,
-        may_gain_privileges=bool(may_gain) or is_privileged,
+        allows_privilege_escalation=bool(may_gain) or is_privileged,
         user=user,
         user_name=user_name,
         group=group,
-        groups=_groups(shared),
+        supplemental_groups=_groups(shared),
         added_capabilities=tuple(capabilities.get("add", ())),
         dropped_capabilities=tuple(capabilities.get("drop", ())),
         has_read_only_root=bool(own.get("readOnlyRootFilesystem")),
-        sees_all_of_proc=own.get("procMount") == "Unmasked",
+        has_unmasked_proc=own.get("procMount") == "Unmasked",
         seccomp=_seccomp(settings.get("seccompProfile")),
         app_armor=_app_armor(settings.get("appArmorProfile")),
         se_linux=settings.get("seLinuxOptions") or {},

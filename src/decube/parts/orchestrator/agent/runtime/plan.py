@@ -47,7 +47,7 @@ class Stop(NamedTuple):
 class StopPod(NamedTuple):
     """Free the network of a pod that has ended."""
 
-    pod_id: str
+    sandbox_id: str
 
 
 Step = StartPod | Start | Stop | StopPod
@@ -106,14 +106,14 @@ class _Planner:
     """Collects the steps for one pod."""
 
     def __init__(
-        self, pod: Object, runs: Runs, pod_id: str, health: Callable[[str], Health], now_ns: int
+        self, pod: Object, runs: Runs, sandbox_id: str, health: Callable[[str], Health], now_ns: int
     ) -> None:
         self.steps: list[Step] = []
         self.again_s: float | None = None
         self.paused: list[ContainerInstance] = []
         self._pod = pod
         self._runs = runs
-        self._pod_id = pod_id
+        self._pod_id = sandbox_id
         self._health = health
         self._now_ns = now_ns
 
@@ -121,13 +121,13 @@ class _Planner:
         """Run the init containers. Return whether the others can start."""
         spec = self._pod["spec"]
         names = [container["name"] for container in spec["containers"]]
-        is_past = any(self._runs.latest(name, pod_id=self._pod_id) for name in names)
+        is_past = any(self._runs.latest(name, sandbox_id=self._pod_id) for name in names)
         for container in spec.get("initContainers", ()):
             if is_sidecar(container):
                 if not self.keep(container, "Always") and not is_past:
                     return False
                 continue
-            run = self._runs.latest(container["name"], pod_id=self._pod_id)
+            run = self._runs.latest(container["name"], sandbox_id=self._pod_id)
             if is_past or (run is not None and run.state == "exited" and not run.exit_code):
                 continue
             # One that may not be repeated has ended the pod already.
@@ -137,7 +137,7 @@ class _Planner:
 
     def keep(self, container: Object, policy: str) -> bool:
         """Keep a container running as long as its policy wants. Return whether it has started."""
-        run = self._runs.latest(container["name"], pod_id=self._pod_id)
+        run = self._runs.latest(container["name"], sandbox_id=self._pod_id)
         if run is None or run.state == "created":
             self.steps.append(Start(container, self._runs.latest(container["name"])))
             return False

@@ -31,9 +31,13 @@ class Runs(NamedTuple):
         ready = [pod for pod in self.pods if pod.is_ready]
         return max(ready, key=lambda pod: pod.attempt, default=None)
 
-    def latest(self, name: str, *, pod_id: str = "") -> ContainerInstance | None:
+    def latest(self, name: str, *, sandbox_id: str = "") -> ContainerInstance | None:
         """Return the last run of a container, also one of a former attempt of the pod."""
-        found = (run for run in self.containers if run.name == name and pod_id in ("", run.pod_id))
+        found = (
+            run
+            for run in self.containers
+            if run.name == name and sandbox_id in ("", run.sandbox_id)
+        )
         return max(found, key=lambda run: run.attempt, default=None)
 
     def before(self, run: ContainerInstance) -> ContainerInstance | None:

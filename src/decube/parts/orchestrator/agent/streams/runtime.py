@@ -68,10 +68,10 @@ async def _address(task: Task, node: Node) -> str:
 
     has_terminal = wants("tty")
     wanted = {
-        "has_terminal": has_terminal,
-        "has_input": wants("stdin"),
-        "has_output": wants("stdout"),
+        "has_tty": has_terminal,
+        "has_stdin": wants("stdin"),
+        "has_stdout": wants("stdout"),
         # A terminal has one output.
-        "has_errors": wants("stderr") and not has_terminal,
+        "has_stderr": wants("stderr") and not has_terminal,
     }
     return await node.runtime.streaming_url(run.id, query.get("command"), **wanted)

@@ -63,7 +63,7 @@ async def trial_pods(network: CniNetwork) -> AsyncIterator[tuple[TrialPod, Trial
 async def _trial_pod(network: CniNetwork, role: str) -> AsyncIterator[TrialPod]:
     name = f"decube-check-{role}"
     with closing(namespaces.create_namespaces(frozenset({"net"}), "", {})) as created:
-        namespace = created.places["net"]
+        namespace = created.paths["net"]
         with suppress(Unavailable):  # A check that was killed has left its address reserved.
             await network.remove(name, namespace, ())
         try:

@@ -112,7 +112,7 @@ async def _isolated(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
 
     def in_thread() -> T:
         try:
-            namespaces.check(namespaces.SYSTEM.unshare(namespaces.KINDS["net"]))
+            namespaces.check(namespaces.LIBC.unshare(namespaces.CLONE_FLAGS["net"]))
         except OSError as error:
             text = f"cannot create a network namespace: {system_reason(error)}"
             raise Unavailable(text) from error

@@ -6,7 +6,7 @@ import asyncio
 import os
 import shutil
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
 import structlog
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
     from decube.parts.orchestrator.model.metadata import Object
 
-_SPREADS: Final = {"HostToContainer": "in", "Bidirectional": "both"}
+
 _REFRESH_S: Final = 60.0
 _MESSAGE_BYTES_MAX: Final = 4096
 _HOSTS, _MESSAGES = "hosts", "messages"
@@ -197,13 +197,13 @@ class Volumes:
         for mount in container.get("volumeMounts", ()):
             volume = volumes[mount["name"]]
             source = await self._source(pod, volume)
-            spreads: Any = _SPREADS.get(mount.get("mountPropagation", ""), "")
+
             found.append(
                 Mount(
                     path=mount["mountPath"],
                     source=str(inside(source, part_of(mount, environment))),
                     is_read_only=bool(mount.get("readOnly")) or is_read_only(volume),
-                    spreads=spreads,
+                    propagation=mount.get("mountPropagation") or "None",
                 )
             )
         for device in container.get("volumeDevices", ()):

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from decube.containers.messages import container_config
+from decube.containers.messages import container_message
 from decube.parts.orchestrator.agent.references import NotConfigured
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     Facts,
@@ -39,7 +39,7 @@ def pod(container: Object | None = None, **spec: object) -> Object:
 def sent(item: Object, image_user: str = "") -> Any:  # noqa: ANN401 - a message of the CRI
     materials = Materials({}, (), image_user=image_user)
     container = container_of(item, item["spec"]["containers"][0], None, materials, 2**30)
-    return container_config(pod_of(item, 0, Facts(Path("/logs"), 2**30, ())), container).linux
+    return container_message(pod_of(item, 0, Facts(Path("/logs"), 2**30, ())), container).linux
 
 
 def test_a_group_needs_no_user() -> None:

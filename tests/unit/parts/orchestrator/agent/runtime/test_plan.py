@@ -47,7 +47,7 @@ def sandbox(attempt: int = 0, *, is_ready: bool = True) -> Sandbox:
 def run(name: str, state: State = "running", code: int = 0, **rest: object) -> ContainerInstance:
     values: Object = {
         "id": f"{name}-{rest.get('attempt', 0)}",
-        "pod_id": "p0",
+        "sandbox_id": "p0",
         "attempt": 0,
         "annotations": {},
         "finished_ns": NOW_NS,
