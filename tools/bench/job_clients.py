@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from decube.client.http_client import HttpClient, Request
-from decube.client.responses import error_of
+from decube.client.responses import error_from_response
 from decube.client.rest import RestClient
 from decube.parts.jobs.protocol import (
     Registration,
@@ -41,7 +41,7 @@ class Connection:
         request = Request("POST", f"/api/v1/{path}", msgspec.json.encode(body))
         answer = await self._http.send(request, token=self._token, timeout_s=TIMEOUT_S)
         if answer.status >= OK_BELOW:
-            raise error_of(answer.status, answer.body)
+            raise error_from_response(answer.status, answer.body)
         return answer.body
 
     def close(self) -> None:

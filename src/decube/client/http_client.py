@@ -7,24 +7,23 @@ one. So only requests that may be repeated belong here.
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 from contextlib import asynccontextmanager, contextmanager
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from socket import socket
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast
 
 import httptools
 
-from decube.client.connections import Connection, ResponseStream
-from decube.client.places import Place
-from decube.client.responses import not_a_server, reason_of
-from decube.client.tls import refused_handshake
+from decube.client.failover import ServerAddress
+from decube.client.responses import failure_reason, unexpected_response
+from decube.client.tls import handshake_error
 from decube.kit.errors import Unavailable
 from decube.kit.unix_sockets import short_address
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Iterator
-    from socket import socket
 
-    from decube.client.connections import Answer
     from decube.client.rest import Destination
 
 _IDLE_MAX: Final = 256
@@ -58,7 +57,7 @@ class HttpClient:
         self._host = f"{host}{port}"
         self._idle: list[Connection] = []
 
-    async def send(self, request: Request, *, token: str, timeout_s: float) -> Answer:
+    async def send(self, request: Request, *, token: str, timeout_s: float) -> Response:
         """Return the response. Raises `Unavailable`."""
         message = self._message(request, token)
         try:
@@ -75,7 +74,7 @@ class HttpClient:
             self.close()
         return answer
 
-    async def _answer(self, message: bytes) -> Answer:
+    async def _answer(self, message: bytes) -> Response:
         while self._idle:
             try:
                 return await self._exchange(self._idle.pop(), message)
@@ -92,7 +91,7 @@ class HttpClient:
     @asynccontextmanager
     async def stream(
         self, path: str, *, token: str, silence_s_max: float, accept: str = "*/*"
-    ) -> AsyncGenerator[tuple[Answer, AsyncIterator[list[bytes]]]]:
+    ) -> AsyncGenerator[tuple[Response, AsyncIterator[list[bytes]]]]:
         """Open a response that grows: its status, and its lines as they arrive, without empty ones.
 
         The body of an error is in the answer. A silence or a broken connection raises
@@ -100,7 +99,7 @@ class HttpClient:
         """
         message = self._message(Request("GET", path, accept=accept), token)
         with self._failures():
-            connection = await self._connect(ResponseStream())
+            connection = await self._connect(StreamingConnection())
             try:
                 async with asyncio.timeout(silence_s_max):
                     answer = await connection.exchange(message)
@@ -111,7 +110,7 @@ class HttpClient:
                 connection.close()
 
     async def _lines(
-        self, connection: ResponseStream, silence_s_max: float
+        self, connection: StreamingConnection, silence_s_max: float
     ) -> AsyncIterator[list[bytes]]:
         rest = b""
         with self._failures():
@@ -141,13 +140,15 @@ class HttpClient:
         except TimeoutError as error:
             raise Unavailable(f"{self._to.address} did not answer in time") from error
         except ssl.SSLError as error:
-            raise refused_handshake(self._to.address, error) from error
+            raise handshake_error(self._to.address, error) from error
         except OSError as error:
-            raise Unavailable(f"cannot reach {self._to.address}: {reason_of(error)}") from error
+            raise Unavailable(
+                f"cannot reach {self._to.address}: {failure_reason(error)}"
+            ) from error
         except httptools.HttpParserError as error:
-            raise not_a_server("with something that is not HTTP") from error
+            raise unexpected_response("with something that is not HTTP") from error
 
-    async def _exchange(self, connection: Connection, message: bytes) -> Answer:
+    async def _exchange(self, connection: Connection, message: bytes) -> Response:
         try:
             answer = await connection.exchange(message)
         except BaseException:
@@ -162,7 +163,7 @@ class HttpClient:
     async def _connect(self, connection: C) -> C:
         to = self._to
         if to.places is None:
-            place = Place(to.host, to.port or _PORTS[to.context is None])
+            place = ServerAddress(to.host, to.port or _PORTS[to.context is None])
             return await self._connect_to(place, connection)
         *others, last = to.places.all()
         for place in others:
@@ -177,7 +178,7 @@ class HttpClient:
         return connection
 
     async def _connect_to(
-        self, place: Place, connection: C, timeout_s: float = _CONNECT_S_MAX
+        self, place: ServerAddress, connection: C, timeout_s: float = _CONNECT_S_MAX
     ) -> C:
         loop, to = asyncio.get_running_loop(), self._to
         async with asyncio.timeout(timeout_s):
@@ -202,3 +203,142 @@ class HttpClient:
         """Close the idle connections."""
         while self._idle:
             self._idle.pop().close()
+
+
+# MERGED HTTP connections for asyncio, each with one request at a time.
+
+_UNREAD_BYTES_MAX: Final = 1 << 20
+_ERRORS: Final = 300
+_LOSS_S: Final = 20
+"""A server that confirms nothing for this time is gone."""
+
+
+class Response(NamedTuple):
+    """A response with any status."""
+
+    status: int
+    body: bytes
+
+
+class Connection(asyncio.Protocol):
+    """One connection, with one request at a time."""
+
+    def __init__(self) -> None:
+        self.is_reusable = False
+        self._parser = httptools.HttpResponseParser(self)
+        self._answer: asyncio.Future[Response] | None = None
+        self._body: list[bytes] = []
+        self._transport: asyncio.Transport | None = None
+
+    async def exchange(self, message: bytes) -> Response:
+        """Send a request and return its response. Raises `OSError` and `HttpParserError`."""
+        if self._transport is None or self._transport.is_closing():
+            raise ConnectionResetError("the connection was closed")
+        self._answer = asyncio.get_running_loop().create_future()
+        self._transport.write(message)
+        return await self._answer
+
+    def close(self) -> None:
+        """Close it at once."""
+        if self._transport is not None:
+            self._transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Note the transport (asyncio)."""
+        self._transport = cast("asyncio.Transport", transport)
+        enable_keepalive(transport.get_extra_info("socket"))
+
+    def data_received(self, data: bytes) -> None:
+        """Parse what arrived (asyncio)."""
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserError as error:
+            self._fail(error)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Fail the request (asyncio)."""
+        self._fail(exc or ConnectionResetError("the connection was closed"))
+
+    def on_body(self, body: bytes) -> None:
+        """Keep a part of the body (httptools)."""
+        self._body.append(body)
+
+    def on_message_complete(self) -> None:
+        """Return the response (httptools)."""
+        answer = Response(self._parser.get_status_code(), b"".join(self._body))
+        self._body.clear()
+        self.is_reusable = self._parser.should_keep_alive()
+        if self._answer is not None and not self._answer.done():
+            self._answer.set_result(answer)
+
+    def _fail(self, error: Exception) -> None:
+        if self._answer is not None and not self._answer.done():
+            self._answer.set_exception(error)
+
+
+def enable_keepalive(connection: socket.socket | None) -> None:
+    """Let a connection end when the server's machine vanishes, also while nothing is sent."""
+    if connection is None or connection.family == socket.AF_UNIX:
+        return
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    if hasattr(socket, "TCP_USER_TIMEOUT"):
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _LOSS_S // 2)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _LOSS_S // 4)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _LOSS_S * 1000)
+
+
+class StreamingConnection(Connection):
+    """A connection for one response, which is read as it arrives.
+
+    A slow reader slows the server down instead of filling the memory.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._unread: list[bytes] = []
+        self._unread_bytes = 0
+        self._has_more = asyncio.Event()
+        self._failure: Exception | None = None
+        self._is_complete = False
+
+    async def read(self) -> bytes:
+        """Return what arrived since the last call, empty at the end. Raises `OSError`."""
+        await self._has_more.wait()
+        piece = b"".join(self._unread)
+        self._unread.clear()
+        self._unread_bytes = 0
+        if not piece and self._failure is not None and not self._is_complete:
+            raise self._failure
+        if self._failure is None and not self._is_complete:
+            self._has_more.clear()
+            if self._transport is not None:
+                self._transport.resume_reading()
+        return piece
+
+    def on_headers_complete(self) -> None:
+        """Return the status, so that the body can be read (httptools)."""
+        status = self._parser.get_status_code()
+        if status < _ERRORS and self._answer is not None and not self._answer.done():
+            self._answer.set_result(Response(status, b""))
+
+    def on_body(self, body: bytes) -> None:
+        """Keep a part of the body (httptools)."""
+        if self._parser.get_status_code() >= _ERRORS:
+            super().on_body(body)
+            return
+        self._unread.append(body)
+        self._unread_bytes += len(body)
+        self._has_more.set()
+        if self._unread_bytes > _UNREAD_BYTES_MAX and self._transport is not None:
+            self._transport.pause_reading()
+
+    def on_message_complete(self) -> None:
+        """Return the response (httptools)."""
+        self._is_complete = True
+        self._has_more.set()
+        super().on_message_complete()
+
+    def _fail(self, error: Exception) -> None:
+        self._failure = error
+        self._has_more.set()
+        super()._fail(error)

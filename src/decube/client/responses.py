@@ -24,26 +24,26 @@ if TYPE_CHECKING:
 _KINDS: Final = {kind.code: kind for kind in ERROR_MAPPINGS}
 
 
-def decoded(text: bytes, status: int) -> Any:  # noqa: ANN401 - what JSON holds
+def decode_response(text: bytes, status: int) -> Any:  # noqa: ANN401 - what JSON holds
     """Return the JSON of a response. Raises the error in it, and `Unavailable` for other text."""
     try:
         value = json.loads(text)
     except ValueError as error:
-        raise not_a_server(f"{status} with something that is not JSON") from error
+        raise unexpected_response(f"{status} with something that is not JSON") from error
     if isinstance(value, dict) and "error" in value and isinstance(value["error"], dict):
         raise _error_in(value["error"], status)
     return value
 
 
-def error_of(status: int, text: bytes) -> DecubeError:
+def error_from_response(status: int, text: bytes) -> DecubeError:
     """Return the error for a response with an error status."""
     try:
         return _error_in(json.loads(text)["error"], status)
     except (ValueError, KeyError, TypeError):
-        return not_a_server(f"{status} {http.client.responses.get(status, '')}".rstrip())
+        return unexpected_response(f"{status} {http.client.responses.get(status, '')}".rstrip())
 
 
-def not_a_server(answered: str) -> Unavailable:
+def unexpected_response(answered: str) -> Unavailable:
     """Return the error for a response that no DeCube server sends."""
     return Unavailable(
         f"the server answered {answered}",
@@ -51,7 +51,7 @@ def not_a_server(answered: str) -> Unavailable:
     )
 
 
-def answered_error(code: str, message: str) -> DecubeError:
+def error_from_code(code: str, message: str) -> DecubeError:
     """Return an error from a code and message that a server reported within a status."""
     return _error_in({"code": code, "message": message}, http.HTTPStatus.OK)
 
@@ -83,7 +83,7 @@ def _error_in(answer: Mapping[str, Any], status: int) -> DecubeError:
     return error
 
 
-def reason_of(error: Exception) -> str:
+def failure_reason(error: Exception) -> str:
     """Return why a connection failed, as the end of a sentence."""
     if isinstance(error, TimeoutError):
         return "no answer in time"

@@ -17,16 +17,21 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-from decube.client.responses import decoded, error_of, not_a_server, reason_of
-from decube.client.tls import refused_handshake
-from decube.client.unix import UnixConnection
+from decube.client.responses import (
+    decode_response,
+    error_from_response,
+    failure_reason,
+    unexpected_response,
+)
+from decube.client.tls import handshake_error
 from decube.kit.errors import DecubeError, Invalid, Unavailable
+from decube.kit.http.connections import UnixConnection
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from decube.client.places import Places
+    from decube.client.failover import FailoverList
     from decube.client.tls import ClientTls
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:8080"
@@ -66,7 +71,7 @@ class Destination(NamedTuple):
     context: ssl.SSLContext | None
     socket: Path | None
     name: str | None = None
-    places: Places | None = None
+    places: FailoverList | None = None
 
 
 class RestClient:
@@ -139,7 +144,7 @@ class RestClient:
     ) -> Any:  # noqa: ANN401 - what JSON holds
         """Make a request and return the decoded answer. Raises the error in the answer."""
         with self._answer(method, path, query, body, self.timeout_s) as answer:
-            return decoded(self._body(answer), answer.status)
+            return decode_response(self._body(answer), answer.status)
 
     def use_local_token(self) -> bool:
         """Continue as the owner of the server, if this user is that. Return whether it is new."""
@@ -153,8 +158,8 @@ class RestClient:
         with self._reply("GET", "/health", query, None) as (answer, _):
             text = self._body(answer)
             if answer.status not in _HEALTH_STATUSES:
-                raise error_of(answer.status, text)
-            return decoded(text, answer.status)
+                raise error_from_response(answer.status, text)
+            return decode_response(text, answer.status)
 
     @contextlib.contextmanager
     def stream(
@@ -171,7 +176,7 @@ class RestClient:
         """Send bytes of any length and return the decoded answer."""
         self.use_local_token()  # the bytes cannot be sent twice
         with self._answer("PUT", path, None, upload, self.timeout_s) as answer:
-            return decoded(self._body(answer), answer.status)
+            return decode_response(self._body(answer), answer.status)
 
     @contextlib.contextmanager
     def download(self, path: str) -> Iterator[tuple[int | None, Iterator[bytes]]]:
@@ -207,7 +212,7 @@ class RestClient:
         except TimeoutError:
             return
         except (OSError, http.client.HTTPException) as error:
-            raise self._ended_early(reason_of(error)) from error
+            raise self._ended_early(failure_reason(error)) from error
 
     def _pieces(self, answer: http.client.HTTPResponse, size: int | None) -> Iterator[bytes]:
         """Read the body; http.client checks the end of one without a size, which has chunks."""
@@ -227,7 +232,7 @@ class RestClient:
         try:
             return answer.read(bytes_max)
         except (OSError, http.client.HTTPException) as error:
-            raise self._ended_early(reason_of(error)) from error
+            raise self._ended_early(failure_reason(error)) from error
 
     def _ended_early(self, reason: str) -> Unavailable:
         return Unavailable(f"the response of {self.address} ended early: {reason}")
@@ -236,9 +241,11 @@ class RestClient:
         try:
             for line in answer:
                 if line.strip():
-                    yield decoded(line, answer.status)
+                    yield decode_response(line, answer.status)
         except (OSError, http.client.HTTPException) as error:
-            raise Unavailable(f"the stream of {self.address} ended: {reason_of(error)}") from error
+            raise Unavailable(
+                f"the stream of {self.address} ended: {failure_reason(error)}"
+            ) from error
 
     @contextlib.contextmanager
     def _answer(
@@ -255,7 +262,7 @@ class RestClient:
                 channel.settimeout(read_timeout_s)
                 yield answer
                 return
-            error = error_of(answer.status, self._body(answer))
+            error = error_from_response(answer.status, self._body(answer))
         if isinstance(body, Upload) or not (_asks_for_owner(error) and self.use_local_token()):
             raise error
         with self._answer(method, path, query, body, read_timeout_s) as answer:
@@ -276,7 +283,7 @@ class RestClient:
                 if self._socket is None:
                     self.peer = channel.getpeername()[:2]
             except ssl.SSLError as error:
-                raise refused_handshake(self.address, error) from error
+                raise handshake_error(self.address, error) from error
             except OSError as error:
                 raise self._unreachable(error) from error
             try:
@@ -284,17 +291,17 @@ class RestClient:
                 answer = connection.getresponse()
             except ssl.SSLError as error:
                 # In TLS 1.3 a server refuses a client after the handshake.
-                raise refused_handshake(self.address, error) from error
+                raise handshake_error(self.address, error) from error
             except OSError as error:
                 raise self._unanswered(method, error) from error
             except http.client.HTTPException as error:
-                raise not_a_server("with something that is not HTTP") from error
+                raise unexpected_response("with something that is not HTTP") from error
             yield answer, channel
         finally:
             connection.close()
 
     def _unreachable(self, error: OSError) -> Unavailable:
-        unreachable = Unavailable(f"cannot reach {self.address}: {reason_of(error)}")
+        unreachable = Unavailable(f"cannot reach {self.address}: {failure_reason(error)}")
         if self._socket is not None:
             hint = "only a running server has this socket, and only its owner and root can use it"
             unreachable.details = {"hint": hint}
@@ -307,7 +314,7 @@ class RestClient:
 
     def _unanswered(self, method: str, error: OSError) -> Unavailable:
         """Return the error for a request that was sent."""
-        reason = "in time" if isinstance(error, TimeoutError) else f"({reason_of(error)})"
+        reason = "in time" if isinstance(error, TimeoutError) else f"({failure_reason(error)})"
         if method == "GET":
             return Unavailable(f"{self.address} did not answer {reason}", hint=_WAIT_LONGER)
         return Unavailable(

@@ -45,7 +45,7 @@ class ClientTls:
         return context
 
 
-def refused_handshake(address: str, error: ssl.SSLError) -> DecubeError:
+def handshake_error(address: str, error: ssl.SSLError) -> DecubeError:
     """Return the reason for a failed TLS handshake, and the next step."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return Unavailable(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.access.always_on import AlwaysOn
-from decube.client.places import Place
+from decube.client.failover import ServerAddress
 from decube.daemon.etcd_health import EtcdHealth
 from decube.daemon.leader_work import run_on_primary, supervised
 from decube.daemon.own_agent import run_agent
@@ -142,7 +142,7 @@ class Orchestrator:
     async def open(self) -> None:
         """Serve the API, and write the owner's access to it. Raises `OSError`."""
         opened = await self._listener.start()
-        self.part.servers.own = Place(self._own_host(opened), opened.port)
+        self.part.servers.own = ServerAddress(self._own_host(opened), opened.port)
         self.certificates.write_kubeconfig(str(opened.reachable))
         file = self._files.kubeconfig
         _log.info("the Kubernetes API is ready", address=str(opened), kubeconfig=str(file))

@@ -104,7 +104,7 @@ class S3Requests:
     @cached_property
     def _opener(self) -> urllib.request.OpenerDirector:
         """S3 redirects to another region, for which the signature is wrong."""
-        from decube.kit.direct_requests import direct_opener  # noqa: PLC0415 - see above
+        from decube.kit.http.urls import direct_opener  # noqa: PLC0415 - see above
 
         return direct_opener()
 

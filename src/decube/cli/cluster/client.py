@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from decube.cli.cluster.file import FILE_DEFAULT, read_text_of
-from decube.client.responses import decoded, error_of
-from decube.client.unix import UnixConnection
+from decube.client.responses import decode_response, error_from_response
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
+from decube.kit.http.connections import UnixConnection
 
 ANSWER_S_MAX: Final = 60.0
 # A change can begin with a backup.
@@ -102,13 +102,13 @@ class ManagerClient:
     def call(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401 - any JSON
         """Make a request and return the answer. Raises the error in it."""
         with self._answer(method, path, body) as answer:
-            return decoded(answer.read(), answer.status)
+            return decode_response(answer.read(), answer.status)
 
     def lines(self, path: str, body: object) -> Iterator[Any]:
         """Start a long operation and yield what it reports. Raises the error that ends it."""
         with self._answer("POST", path, body) as answer:
             for line in answer:
-                yield decoded(line, answer.status)
+                yield decode_response(line, answer.status)
 
     @contextlib.contextmanager
     def _answer(self, method: str, path: str, body: object) -> Iterator[http.client.HTTPResponse]:
@@ -122,7 +122,7 @@ class ManagerClient:
             connection.request(method, path, body=content)
             answer = connection.getresponse()
             if answer.status >= _OK_BELOW:
-                raise error_of(answer.status, answer.read())
+                raise error_from_response(answer.status, answer.read())
             yield answer
         except TimeoutError as error:
             raise Unavailable(f"the manager on {place} does not answer") from error

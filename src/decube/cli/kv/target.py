@@ -15,7 +15,7 @@ from cyclopts import Parameter
 from decube.cli.options import TIMEOUT_DEFAULT, Address, Credentials, Timeout
 from decube.client.hints import HINTS_BY_REASON
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
-from decube.client.tls import refused_handshake
+from decube.client.tls import handshake_error
 from decube.client.tokens import with_token
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.store.types import NOT_SENT, LeaseId
@@ -138,7 +138,7 @@ def _explain(endpoint: str, target: EtcdTarget, hint: str) -> None:
                 with context.wrap_socket(plain, server_hostname=address[0]) as connection:
                     connection.recv(1)  # in TLS 1.3 the server refuses a client after the handshake
     except ssl.SSLError as error:
-        raise refused_handshake(known.target, error) from error
+        raise handshake_error(known.target, error) from error
     except TimeoutError:
         return
     except OSError as error:

@@ -12,7 +12,7 @@ from decube.cli.options import Node, Output
 from decube.cli.output import OutputFormat, print_line, print_object
 from decube.cli.progress import Report, progress_bar
 from decube.cli.snapshots.output import SNAPSHOT
-from decube.client.responses import answered_error
+from decube.client.responses import error_from_code
 from decube.client.rest import RestClient, Upload
 from decube.kit.errors import (
     AlreadyExists,
@@ -117,7 +117,7 @@ def _cause(
         return broken
     is_new = status.get("failed_at") != before.get("failed_at")
     if is_new and (code := status.get("error_code")) in (Damaged.code, NotFound.code):
-        return answered_error(code, "; ".join(status["errors"]))
+        return error_from_code(code, "; ".join(status["errors"]))
     hint = f"try again; `decube snapshots verify {snapshot_id}` checks the snapshot for damage"
     broken.details = {**broken.details, "hint": hint}
     return broken

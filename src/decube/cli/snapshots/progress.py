@@ -7,7 +7,7 @@ from decube.cli.failures import report
 from decube.cli.options import Node
 from decube.cli.progress import pause, progress_bar, run_with_polling
 from decube.cli.snapshots.output import SNAPSHOT
-from decube.client.responses import answered_error
+from decube.client.responses import error_from_code
 from decube.client.rest import RestClient
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
@@ -64,7 +64,7 @@ def wait_until_completed(client: RestClient, snapshot_id: str) -> None:
             if status["phase"] == "failed":
                 reason = "; ".join(status["errors"])
                 code = str(status.get("error_code", ""))
-                raise answered_error(code, f"snapshot {snapshot_id} failed: {reason}")
+                raise error_from_code(code, f"snapshot {snapshot_id} failed: {reason}")
             if status["phase"] != "creating":
                 return
             draw(status["progress"], PERCENT)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.client.responses import not_a_server
+from decube.client.responses import unexpected_response
 from decube.kit.errors import (
     AlreadyExists,
     Compacted,
@@ -50,7 +50,7 @@ def error_from_response(status: int, text: bytes) -> DecubeError:
     if not isinstance(found, dict) or found.get("kind") != "Status":
         if status == http.HTTPStatus.NOT_FOUND:
             return NotFound("the server has no such resource")
-        return not_a_server(f"{status} {http.client.responses.get(status, '')}".rstrip())
+        return unexpected_response(f"{status} {http.client.responses.get(status, '')}".rstrip())
     return error_from_status(found)
 
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from decube.kit.direct_requests import direct_opener
 from decube.kit.errors import DecubeError, Unavailable, system_reason
+from decube.kit.http.urls import direct_opener
 from decube.kit.network_threads import in_network_thread
 from decube.parts.etcd_clusters.types import ClusterStatus, KnownCluster
 

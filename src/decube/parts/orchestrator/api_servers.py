@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.places import Place
+from decube.client.failover import ServerAddress
 from decube.kit.errors import DecubeError, NotFound
 from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, Txn
 
@@ -28,14 +28,14 @@ class ApiServers:
     """Announces this server, and knows the others."""
 
     def __init__(self, store: Store, clock: Clock) -> None:
-        self.own: Place | None = None
+        self.own: ServerAddress | None = None
         """Where pods reach this server, once it listens."""
         self._store = store
         self._clock = clock
         self._lease = NO_LEASE
-        self._found: tuple[Place, ...] = ()
+        self._found: tuple[ServerAddress, ...] = ()
 
-    def all(self) -> tuple[Place, ...]:
+    def all(self) -> tuple[ServerAddress, ...]:
         """Return the addresses of all servers."""
         if self.own is None or self.own in self._found:
             return self._found
@@ -51,7 +51,7 @@ class ApiServers:
                     _log.debug("other servers cannot be found now", error=error.message)
             await self._clock.sleep(_RENEWAL_S)
 
-    async def _announce(self, own: Place) -> None:
+    async def _announce(self, own: ServerAddress) -> None:
         """Renew the announcement, and read those of others."""
         try:
             if self._lease != NO_LEASE:
@@ -67,5 +67,5 @@ class ApiServers:
         found = await self._store.range(RangeRequest(range=KeyRange.prefix(_ROOT)))
         addresses = (row.value.decode(errors="replace").partition(" ") for row in found.kvs)
         self._found = tuple(
-            Place(host, int(port)) for host, _, port in addresses if port.isdecimal()
+            ServerAddress(host, int(port)) for host, _, port in addresses if port.isdecimal()
         )

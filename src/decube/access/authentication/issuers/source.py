@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 import msgspec
 
 from decube.access.authentication.issuers.faults import url_fault
-from decube.kit.direct_requests import direct_opener
 from decube.kit.errors import Unavailable, system_reason
+from decube.kit.http.urls import direct_opener
 from decube.kit.network_threads import in_network_thread
 from decube.kit.text_files import decode
 

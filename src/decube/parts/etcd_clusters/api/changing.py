@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from decube.kit.errors import DecubeError, Invalid
-from decube.parts.etcd_clusters.api.http_server import error_fields, json_reply
+from decube.kit.http.server import error_fields, json_response
 from decube.parts.etcd_clusters.types import (
     Pause,
     Planned,
@@ -23,7 +23,7 @@ from decube.parts.etcd_clusters.types import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.parts.etcd_clusters.api.http_server import Lines, Reply, Request
+    from decube.kit.http.server import JsonLines, Request, Response
     from decube.parts.etcd_clusters.api.routes import Route
     from decube.parts.etcd_clusters.service import ClusterService
 
@@ -37,7 +37,7 @@ def changing_routes(service: ClusterService) -> Mapping[str, Route]:
     """Return the routes for POST."""
     changes = service.changes
 
-    async def snapshot(_: Request) -> Reply | Lines:
+    async def snapshot(_: Request) -> Response | JsonLines:
         return _snapshot_lines(service)
 
     return {
@@ -53,17 +53,17 @@ def changing_routes(service: ClusterService) -> Mapping[str, Route]:
 
 
 def _change(body: type[Body], change: Callable[[Body], Awaitable[Planned]]) -> Route:
-    async def route(request: Request) -> Reply:
+    async def route(request: Request) -> Response:
         try:
             wanted = msgspec.json.decode(request.body or b"{}", type=body)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Invalid(f"the request cannot be read: {error}") from error
-        return json_reply(await change(wanted))
+        return json_response(await change(wanted))
 
     return route
 
 
-async def _snapshot_lines(service: ClusterService) -> Lines:
+async def _snapshot_lines(service: ClusterService) -> JsonLines:
     """Yield the progress of a backup, and at the end the backup or the error."""
     state = (0, 0)
 

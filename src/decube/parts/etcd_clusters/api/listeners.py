@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
 from decube.kit.addresses import parse_address
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.http.server import HttpServer
 from decube.kit.unix_sockets import KEEP_FILE, private_socket
-from decube.parts.etcd_clusters.api.http_server import Connections
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -64,7 +64,7 @@ def _bind_network(address: str) -> socket.socket:
 
 async def serve(listener: socket.socket, routes: Routes) -> None:
     """Answer requests until cancelled."""
-    connections = Connections(routes.answer)
+    connections = HttpServer(routes.answer)
     if listener.family == socket.AF_UNIX:
         server = await asyncio.start_unix_server(connections.serve, sock=listener, **KEEP_FILE)
     else:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.etcd_clusters.api.http_server import Reply
+from decube.kit.http.server import Response
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from decube.parts.etcd_clusters.api.http_server import Request
+    from decube.kit.http.server import Request
     from decube.parts.etcd_clusters.api.routes import Route
     from decube.parts.etcd_clusters.gossip import GossipStatistics
     from decube.parts.etcd_clusters.service import ClusterService
@@ -45,8 +45,8 @@ class Counters(NamedTuple):
 def metrics_route(service: ClusterService, count: Callable[[], Counters]) -> Route:
     """Return the route of `/metrics`. It asks the whole cluster each time."""
 
-    async def metrics(_: Request) -> Reply:
-        return Reply(body=page(await service.status(), count()), media_type=MEDIA_TYPE)
+    async def metrics(_: Request) -> Response:
+        return Response(body=page(await service.status(), count()), media_type=MEDIA_TYPE)
 
     return metrics
 

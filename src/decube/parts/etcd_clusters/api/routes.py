@@ -10,16 +10,16 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
-from decube.parts.etcd_clusters.api.http_server import Reply, json_reply
+from decube.kit.http.server import Response, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.parts.etcd_clusters.api.http_server import Lines, Request
+    from decube.kit.http.server import JsonLines, Request
     from decube.parts.etcd_clusters.members.messages import Status
     from decube.parts.etcd_clusters.service import ClusterService
 
-    Route = Callable[[Request], Awaitable[Reply | Lines]]
+    Route = Callable[[Request], Awaitable[Response | JsonLines]]
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 
@@ -31,7 +31,7 @@ class Routes:
         self._reads = reads
         self._changes = changes
 
-    async def answer(self, request: Request) -> Reply | Lines:
+    async def answer(self, request: Request) -> Response | JsonLines:
         """Answer a request. Raises `DecubeError`."""
         reads, changes = self._reads.get(request.path), self._changes.get(request.path)
         allowed = (*(_READS if reads else ()), *(("POST",) if changes else ()))
@@ -39,7 +39,7 @@ class Routes:
             known = " ".join(sorted({*self._reads, *self._changes}))
             return _refusal(HTTPStatus.NOT_FOUND, "unknown_route", f"the routes are {known}")
         if request.method == "OPTIONS":
-            return Reply(headers=(("Allow", ", ".join(allowed)),))
+            return Response(headers=(("Allow", ", ".join(allowed)),))
         if request.method in _READS and reads:
             return await reads(request)
         if request.method == "POST" and changes:
@@ -49,8 +49,8 @@ class Routes:
         return refusal._replace(headers=(("Allow", ", ".join(allowed)),))
 
 
-def _refusal(status: int, code: str, message: str) -> Reply:
-    return json_reply({"error": {"code": code, "message": message, "details": {}}}, status)
+def _refusal(status: int, code: str, message: str) -> Response:
+    return json_response({"error": {"code": code, "message": message, "details": {}}}, status)
 
 
 def reading_routes(service: ClusterService) -> Mapping[str, Route]:
@@ -59,23 +59,23 @@ def reading_routes(service: ClusterService) -> Mapping[str, Route]:
     Load balancers use the status: 200 if this machine is what the path names, else 503.
     """
 
-    async def status(_: Request) -> Reply:
-        return json_reply(await service.status())
+    async def status(_: Request) -> Response:
+        return json_response(await service.status())
 
-    async def members(_: Request) -> Reply:
-        return json_reply((await service.status()).machines)
+    async def members(_: Request) -> Response:
+        return json_response((await service.status()).machines)
 
-    async def history(_: Request) -> Reply:
-        return json_reply(await service.history())
+    async def history(_: Request) -> Response:
+        return json_response(await service.history())
 
-    async def snapshots(_: Request) -> Reply:
-        return json_reply(await service.snapshots())
+    async def snapshots(_: Request) -> Response:
+        return json_response(await service.snapshots())
 
-    async def liveness(_: Request) -> Reply:
-        return json_reply({"state": "running"})
+    async def liveness(_: Request) -> Response:
+        return json_response({"state": "running"})
 
     def check(holds: Callable[[Status, Request], bool]) -> Route:
-        async def route(request: Request) -> Reply:
+        async def route(request: Request) -> Response:
             return _checked(await service.local_status(), request, holds)
 
         return route
@@ -98,9 +98,9 @@ def reading_routes(service: ClusterService) -> Mapping[str, Route]:
 
 def _checked(
     status: Status | None, request: Request, holds: Callable[[Status, Request], bool]
-) -> Reply:
+) -> Response:
     if status is None:
-        return json_reply({"state": "stopped", "role": ""}, HTTPStatus.SERVICE_UNAVAILABLE)
+        return json_response({"state": "stopped", "role": ""}, HTTPStatus.SERVICE_UNAVAILABLE)
     leads = status.leader == status.header.member_id
     role = "learner" if status.is_learner else "leader" if leads else "replica"
     fields = {
@@ -110,7 +110,7 @@ def _checked(
         "version": status.version,
     }
     code = HTTPStatus.OK if holds(status, request) else HTTPStatus.SERVICE_UNAVAILABLE
-    return json_reply(fields, code)
+    return json_response(fields, code)
 
 
 def _lag(status: Status) -> int:

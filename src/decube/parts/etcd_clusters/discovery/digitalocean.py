@@ -16,8 +16,8 @@ import structlog
 
 from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
-from decube.kit.direct_requests import direct_opener
 from decube.kit.errors import Invalid, Unavailable
+from decube.kit.http.urls import direct_opener
 from decube.kit.network_threads import in_network_thread
 from decube.parts.etcd_clusters.discovery.settings import check_url
 

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import msgspec
 
 from decube.client.http_client import Request
-from decube.client.responses import error_of, not_a_server
+from decube.client.responses import error_from_response, unexpected_response
 from decube.kit.boot_clock import boot_s
 from decube.kit.errors import Unauthenticated
 from decube.parts.jobs.protocol import (
@@ -125,7 +125,7 @@ class Server:
         try:
             return decoder.decode(body), began_s
         except msgspec.DecodeError as error:
-            raise not_a_server(f"with something else: {error}") from error
+            raise unexpected_response(f"with something else: {error}") from error
 
     async def _call(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
         request, token = Request(method, path, body), await self._token.text()
@@ -134,5 +134,5 @@ class Server:
             token = await self._token.after_refusal(token)
             answer = await self._http.send(request, token=token, timeout_s=timeout_s)
         if answer.status >= _OK_BELOW:
-            raise error_of(answer.status, answer.body)
+            raise error_from_response(answer.status, answer.body)
         return answer.body

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.places import Place, Places
+from decube.client.failover import FailoverList, ServerAddress
 from decube.kit.durable_files import replace_file
 from decube.kit.errors import system_reason
 
@@ -32,10 +32,10 @@ class Servers:
 
     def __init__(self, access: ClientConfig, file: Path) -> None:
         to = access.destination
-        self._joined = Place(to.host, to.port or _PORT)
+        self._joined = ServerAddress(to.host, to.port or _PORT)
         self._file = file
         self._changed = asyncio.Event()
-        self.places = Places((self._joined, *_read(file)))
+        self.places = FailoverList((self._joined, *_read(file)))
         self.access = access._replace(destination=to._replace(places=self.places))
 
     async def follow(self, objects: ServiceInformers) -> None:
@@ -54,7 +54,7 @@ class Servers:
                     reason = system_reason(error)
                     _log.warning("the addresses of the servers are not kept", reason=reason)
 
-    async def wait(self, known: frozenset[Place]) -> frozenset[Place]:
+    async def wait(self, known: frozenset[ServerAddress]) -> frozenset[ServerAddress]:
         """Return the servers as soon as they are others than the known ones."""
         while (now := frozenset(self.places.all())) == known:
             self._changed.clear()
@@ -62,17 +62,17 @@ class Servers:
         return now
 
 
-def _places_in(item: Object) -> list[Place]:
+def _places_in(item: Object) -> list[ServerAddress]:
     """Return the addresses in a slice. A server that only listens on loopback is not there."""
     port = next((one["port"] for one in item.get("ports") or ()), _PORT)
     endpoints = item.get("endpoints") or ()
-    return [Place(host, port) for endpoint in endpoints for host in endpoint["addresses"]]
+    return [ServerAddress(host, port) for endpoint in endpoints for host in endpoint["addresses"]]
 
 
-def _read(file: Path) -> list[Place]:
+def _read(file: Path) -> list[ServerAddress]:
     found = []
     with suppress(OSError, ValueError):
         for line in file.read_text().splitlines():
             host, port = line.split()
-            found.append(Place(host, int(port)))
+            found.append(ServerAddress(host, int(port)))
     return found

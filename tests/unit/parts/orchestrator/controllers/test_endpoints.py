@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from tests.support.controllers import world_of
 
-from decube.client.places import Place
+from decube.client.failover import ServerAddress
 from decube.parts.orchestrator.controllers.endpoints.controller import ServiceEndpoints
 from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
 from decube.parts.orchestrator.controllers.endpoints.mirroring import EndpointMirrors
@@ -219,7 +219,7 @@ def test_only_endpoints_that_had_a_service_end_with_it() -> None:
 def test_the_service_of_the_api_leads_to_all_servers() -> None:
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}
     hosts = ["192.0.2.2", "192.0.2.1", "127.0.0.1"]
-    planner = ApiService(lambda: [Place(host, 6443) for host in hosts])
+    planner = ApiService(lambda: [ServerAddress(host, 6443) for host in hosts])
     made = [
         step.item
         for step in planner.plan(namespace, world_of(NOW, namespace)).steps

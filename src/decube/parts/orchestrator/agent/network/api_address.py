@@ -13,7 +13,7 @@ from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, Prob
 from decube.parts.orchestrator.service_proxy.relays import Relays
 
 if TYPE_CHECKING:
-    from decube.client.places import Places
+    from decube.client.failover import FailoverList
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.node_state.problems import NodeProblems
 
@@ -22,7 +22,7 @@ _RETRY_S: Final = 2.0
 _NOT_LISTENING: Final = Problem(NETWORK_DEGRADED, "APIAddressUnavailable")
 
 
-async def lead_to_server(servers: Places, problems: NodeProblems, clock: Clock) -> None:
+async def lead_to_server(servers: FailoverList, problems: NodeProblems, clock: Clock) -> None:
     """Serve the address until cancelled, as soon as no other program has its port."""
     relays = Relays()
 

@@ -31,9 +31,9 @@ from decube.parts.orchestrator.node_state.problems import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
+    from decube.client.failover import FailoverList
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
-    from decube.client.places import Places
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policies import Policies
     from decube.parts.orchestrator.agent.options import AgentOptions
@@ -81,7 +81,7 @@ class Network:
 
     async def run(
         self,
-        servers: Places,
+        servers: FailoverList,
         nodes: SharedInformer,
         objects: ServiceInformers,
         policies: Policies | None,

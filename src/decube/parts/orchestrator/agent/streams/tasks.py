@@ -16,8 +16,8 @@ from decube.parts.orchestrator.agent.streams.runtime import connect_runtime
 from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
 if TYPE_CHECKING:
+    from decube.client.failover import ServerAddress
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.client.places import Place
     from decube.parts.orchestrator.agent.api_servers import Servers
     from decube.parts.orchestrator.agent.pods.context import Node
 
@@ -59,8 +59,8 @@ class Tasks:
 
     async def run(self) -> None:
         """Serve the tasks of all servers until cancelled."""
-        followed: dict[Place, asyncio.Task[None]] = {}
-        known: frozenset[Place] = frozenset()
+        followed: dict[ServerAddress, asyncio.Task[None]] = {}
+        known: frozenset[ServerAddress] = frozenset()
         try:
             while True:
                 known = await self._servers.wait(known)
@@ -75,7 +75,7 @@ class Tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _serve_server(self, place: Place) -> None:
+    async def _serve_server(self, place: ServerAddress) -> None:
         """Serve the tasks of one server until cancelled."""
         access = self._servers.access
         to = access.destination._replace(host=place.host, port=place.port, places=None)

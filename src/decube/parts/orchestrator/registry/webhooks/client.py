@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from contextlib import AbstractAsyncContextManager
 
-    from decube.client.connections import Answer
+    from decube.client.http_client import Response
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
@@ -131,7 +131,7 @@ def _trusting(authority: str) -> ssl.SSLContext:
     return context
 
 
-def _refusal(answer: Answer) -> str:
+def _refusal(answer: Response) -> str:
     """Return what an HTTP status means, in the words of Kubernetes' client."""
     if answer.status == _NOT_FOUND:
         return "the server could not find the requested resource"

@@ -43,7 +43,7 @@ class Request(NamedTuple):
     keeps_alive: bool = False
 
 
-class Reply(NamedTuple):
+class Response(NamedTuple):
     """A response."""
 
     status: int = HTTPStatus.OK
@@ -53,18 +53,18 @@ class Reply(NamedTuple):
 
 
 # A generator yields lines of JSON, while a long operation runs.
-Lines = AsyncGenerator[bytes, None]
-Handler = Callable[[Request], Awaitable[Reply | Lines]]
+JsonLines = AsyncGenerator[bytes, None]
+Handler = Callable[[Request], Awaitable[Response | JsonLines]]
 
 
-def json_reply(value: object, status: int = HTTPStatus.OK) -> Reply:
+def json_response(value: object, status: int = HTTPStatus.OK) -> Response:
     """Return a value as JSON."""
-    return Reply(status, _encode(value) + b"\n")
+    return Response(status, _encode(value) + b"\n")
 
 
-def error_reply(error: DecubeError) -> Reply:
+def error_response(error: DecubeError) -> Response:
     """Return an error as all APIs of DeCube do."""
-    reply = json_reply({"error": error_fields(error)}, mapping_of(error).http_status)
+    reply = json_response({"error": error_fields(error)}, mapping_of(error).http_status)
     if isinstance(error, Unavailable):
         return reply._replace(headers=(("Retry-After", str(math.ceil(error.retry_after_s))),))
     return reply
@@ -75,7 +75,7 @@ def error_fields(error: DecubeError) -> Mapping[str, object]:
     return {"code": error.code, "message": error.message, "details": error.details}
 
 
-class Connections:
+class HttpServer:
     """Answers the requests of all connections to one listener."""
 
     def __init__(self, handler: Handler) -> None:
@@ -109,26 +109,26 @@ class Connections:
                     request = await requests.next(reader)
             except _Malformed as error:
                 refusal = {"error": {"code": "invalid", "message": str(error), "details": {}}}
-                await _write(writer, json_reply(refusal, HTTPStatus.BAD_REQUEST), keep=False)
+                await _write(writer, json_response(refusal, HTTPStatus.BAD_REQUEST), keep=False)
                 return
             if request is None:
                 return
             reply = await self._answer(request)
-            if not isinstance(reply, Reply):
+            if not isinstance(reply, Response):
                 await _write_lines(writer, reply)
                 return
             await _write(writer, reply, keep=request.keeps_alive, has_body=request.method != "HEAD")
             if not request.keeps_alive:
                 return
 
-    async def _answer(self, request: Request) -> Reply | Lines:
+    async def _answer(self, request: Request) -> Response | JsonLines:
         try:
             return await self._handler(request)
         except DecubeError as error:
-            return error_reply(error)
+            return error_response(error)
         except Exception as error:  # noqa: BLE001 - the root of a request, which logs it
             _log.exception("a request failed", path=request.path)
-            return error_reply(Internal(f"{error!r}: the manager's log has the cause"))
+            return error_response(Internal(f"{error!r}: the manager's log has the cause"))
 
 
 class _Malformed(Exception):
@@ -187,7 +187,7 @@ class _Requests:
 
 
 async def _write(
-    writer: asyncio.StreamWriter, reply: Reply, *, keep: bool, has_body: bool = True
+    writer: asyncio.StreamWriter, reply: Response, *, keep: bool, has_body: bool = True
 ) -> None:
     lines = [
         _status_line(reply.status),
@@ -201,7 +201,7 @@ async def _write(
     await writer.drain()
 
 
-async def _write_lines(writer: asyncio.StreamWriter, lines: Lines) -> None:
+async def _write_lines(writer: asyncio.StreamWriter, lines: JsonLines) -> None:
     """Write lines until they end, and close the connection."""
     head = f"{_status_line(HTTPStatus.OK)}\r\nContent-Type: application/jsonl\r\n"
     writer.write(head.encode() + b"Connection: close\r\n\r\n")

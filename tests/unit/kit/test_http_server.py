@@ -9,22 +9,17 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Conflict, Unavailable
-from decube.parts.etcd_clusters.api.http_server import (
-    REQUEST_BYTES_MAX,
-    Connections,
-    Reply,
-    json_reply,
-)
+from decube.kit.http.server import REQUEST_BYTES_MAX, HttpServer, Response, json_response
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.etcd_clusters.api.http_server import Lines, Request
+    from decube.kit.http.server import JsonLines, Request
 
 HEAD = "Host: a\r\n"
 
 
-async def answer(request: Request) -> Reply | Lines:
+async def answer(request: Request) -> Response | JsonLines:
     """Answer what the path asks for."""
     match request.path:
         case "/conflict":
@@ -35,17 +30,17 @@ async def answer(request: Request) -> Reply | Lines:
             raise ZeroDivisionError
         case "/lines":
             return lines()
-    return json_reply([request.method, request.path, dict(request.query), len(request.body)])
+    return json_response([request.method, request.path, dict(request.query), len(request.body)])
 
 
-async def lines() -> Lines:
+async def lines() -> JsonLines:
     yield b"1"
     yield b"2"
 
 
 @asynccontextmanager
 async def connected() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    connections = Connections(answer)
+    connections = HttpServer(answer)
     server = await asyncio.start_server(connections.serve, "127.0.0.1", 0)
     reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
     try:
