@@ -92,7 +92,7 @@ def first_output_ms(client: RestClient) -> float:
     """Return the time from the request to the first line of output."""
     begun_s = time.monotonic()
     run = client.call("POST", "/api/v1/runs", body={"job": "echo"})["run"]["id"]
-    with client.read(f"/api/v1/runs/{run}/log", {"follow": "true"}, silence_s_max=30) as answer:
+    with client.read(f"/api/v1/runs/{run}/log", {"follow": "true"}, idle_timeout_s=30) as answer:
         next(piece for piece in answer[1] if piece)
         return 1000 * (time.monotonic() - begun_s)
 

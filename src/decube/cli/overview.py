@@ -34,7 +34,7 @@ _RECENT: Final = timedelta(days=1)
 def read_overview(node: Node) -> dict[str, Any]:
     """Return the state of a server and what this user may see of its objects."""
     client = as_owner(node.client())
-    with client.stream("/api/v1/live", {}, silence_s_max=_SILENCE_S_MAX) as lines:
+    with client.stream("/api/v1/live", {}, idle_timeout_s=_SILENCE_S_MAX) as lines:
         state = next(line["state"] for line in lines if line["type"] == "STATE")
     return {"state": state, **_objects(client)}
 
@@ -53,7 +53,7 @@ def follow_overview(node: Node) -> None:
     writes: deque[float] = deque(maxlen=_SAMPLES_MAX)
     before: int | None = None
     with (
-        client.stream("/api/v1/live", {}, silence_s_max=_SILENCE_S_MAX) as lines,
+        client.stream("/api/v1/live", {}, idle_timeout_s=_SILENCE_S_MAX) as lines,
         Live(screen=True, auto_refresh=False) as screen,
     ):
         for line in lines:

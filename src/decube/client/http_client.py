@@ -1,232 +1,305 @@
-"""HTTP/1.1 for asyncio, with connections that are used again.
+"""An HTTP/1.1 client for asyncio, with a connection pool and failover.
 
-A request that fails on an idle connection, which the server has just closed, is sent again on a new
-one. So only requests that may be repeated belong here.
+A request that fails on an idle connection, which the server may just have closed, is sent again on
+a new one. So requests must be safe to repeat.
 """
 
 from __future__ import annotations
 
 import asyncio
+import base64
 import socket
 import ssl
 from contextlib import asynccontextmanager, contextmanager
-from socket import socket
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast
+from urllib.parse import unquote, urlsplit
 
 import httptools
 
-from decube.client.failover import ServerAddress
+from decube.client.destination import ServerAddress
 from decube.client.responses import failure_reason, unexpected_response
 from decube.client.tls import handshake_error
+from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
+from decube.kit.http.messages import encode_request_head, is_success
 from decube.kit.unix_sockets import short_address
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 
-    from decube.client.rest import Destination
+    from decube.client.destination import Destination
 
-_IDLE_MAX: Final = 256
-_PORTS: Final = (443, 80)
-_CONNECT_S_MAX: Final = 10.0
-_UNAUTHORIZED: Final = 401
-_UNAVAILABLE: Final = 503
-C = TypeVar("C", bound=Connection)
+_IDLE_CONNECTIONS_MAX: Final = 256
+_HTTP_PORT, _HTTPS_PORT = 80, 443
+_CONNECT_TIMEOUT_S: Final = 10.0
+_BUFFERED_BYTES_MAX: Final = 1 << 20
+_DEAD_PEER_TIMEOUT_S: Final = 20
+_ERROR_STATUS_MIN: Final = 300
+ConnectionT = TypeVar("ConnectionT", bound="_Connection")
 
 
 class Request(NamedTuple):
-    """A request; `path` includes the query."""
+    """A request. `path` includes the query string."""
 
     method: str
     path: str
     body: bytes = b""
     media_type: str = "application/json"
     accept: str = "*/*"
+    authorization: str = ""
+    """The `Authorization` header, for requests without a bearer token."""
+
+
+class Response(NamedTuple):
+    """The status code and body of a response."""
+
+    status: int
+    body: bytes
 
 
 class HttpClient:
-    """Sends requests to one server."""
+    """Sends requests to one server, or to the first reachable one of a failover list."""
 
-    def __init__(self, destination: Destination, tunnel: socket | None = None) -> None:
-        """With `tunnel`, one connection uses this Unix socket, which leads to the server."""
+    def __init__(self, destination: Destination, tunnel: socket.socket | None = None) -> None:
+        """`tunnel` is a connected Unix socket that leads to the server, for a single connection."""
         self._tunnel = tunnel
-        self._to = destination
+        self._destination = destination
         name = destination.name or destination.host
         host = name if ":" not in name else f"[{name}]"
-        port = "" if destination.port is None else f":{destination.port}"
-        self._host = f"{host}{port}"
-        self._idle: list[Connection] = []
+        authority = host if destination.port is None else f"{host}:{destination.port}"
+        self._headers = [("host", authority), ("user-agent", "decube")]
+        self._target_prefix = destination.base
+        if destination.proxy and destination.context is None:
+            # Plain HTTP needs no tunnel: the proxy forwards requests that have an absolute URL.
+            self._target_prefix = f"http://{authority}{destination.base}"
+            self._headers += _proxy_headers(destination.proxy)
+        self._idle: list[_Connection] = []
 
     async def send(self, request: Request, *, token: str, timeout_s: float) -> Response:
-        """Return the response. Raises `Unavailable`."""
-        message = self._message(request, token)
+        """Send a request, and return the response whatever its status. Raises `Unavailable`."""
+        message = self._encode(request, token)
         try:
-            with self._failures():
+            with self._translate_errors():
                 async with asyncio.timeout(timeout_s):
-                    answer = await self._answer(message)
+                    response = await self._send_on_any_connection(message)
         except Unavailable:
-            self._turn_away()
+            self._fail_over()
             raise
-        if answer.status == _UNAVAILABLE:
-            self._turn_away()
-        elif answer.status == _UNAUTHORIZED:
+        if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
+            self._fail_over()
+        elif response.status == HTTPStatus.UNAUTHORIZED:
             # A connection keeps the certificate of its handshake, even after that has expired.
             self.close()
-        return answer
-
-    async def _answer(self, message: bytes) -> Response:
-        while self._idle:
-            try:
-                return await self._exchange(self._idle.pop(), message)
-            except OSError:
-                continue
-        return await self._exchange(await self._connect(Connection()), message)
-
-    def _turn_away(self) -> None:
-        """Use another one of several servers from now on: this one cannot work."""
-        if (places := self._to.places) is not None:
-            places.put_last(places.all()[0])
-            self.close()
+        return response
 
     @asynccontextmanager
     async def stream(
-        self, path: str, *, token: str, silence_s_max: float, accept: str = "*/*"
+        self, path: str, *, token: str, idle_timeout_s: float, accept: str = "*/*"
     ) -> AsyncGenerator[tuple[Response, AsyncIterator[list[bytes]]]]:
-        """Open a response that grows: its status, and its lines as they arrive, without empty ones.
+        """GET a path like `stream_bytes`, but yield the body as batches of non-empty lines."""
+        request = Request("GET", path, accept=accept)
+        opened = self.stream_bytes(request, token=token, idle_timeout_s=idle_timeout_s)
+        async with opened as (response, chunks):
+            yield response, split_lines(chunks)
 
-        The body of an error is in the answer. A silence or a broken connection raises
-        `Unavailable`.
+    @asynccontextmanager
+    async def stream_bytes(
+        self, request: Request, *, token: str, idle_timeout_s: float
+    ) -> AsyncGenerator[tuple[Response, AsyncIterator[bytes]]]:
+        """Open a streaming response, and yield its status and the chunks of its body.
+
+        The body of an error is in the `Response` instead. Raises `Unavailable` if the connection
+        breaks or is idle for too long.
         """
-        message = self._message(Request("GET", path, accept=accept), token)
-        with self._failures():
-            connection = await self._connect(StreamingConnection())
+        with self._translate_errors():
+            connection = await self._connect(_StreamingConnection())
             try:
-                async with asyncio.timeout(silence_s_max):
-                    answer = await connection.exchange(message)
-                if answer.status == _UNAVAILABLE:
-                    self._turn_away()
-                yield answer, self._lines(connection, silence_s_max)
+                async with asyncio.timeout(idle_timeout_s):
+                    response = await connection.exchange(self._encode(request, token))
+                if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
+                    self._fail_over()
+                yield response, self._read_chunks(connection, idle_timeout_s)
             finally:
                 connection.close()
-
-    async def _lines(
-        self, connection: StreamingConnection, silence_s_max: float
-    ) -> AsyncIterator[list[bytes]]:
-        rest = b""
-        with self._failures():
-            while True:
-                async with asyncio.timeout(silence_s_max):
-                    piece = await connection.read()
-                if not piece:
-                    return
-                *lines, rest = (rest + piece).split(b"\n")
-                yield [line for line in lines if line]
-
-    def _message(self, request: Request, token: str) -> bytes:
-        authorization = f"authorization: Bearer {token}\r\n" if token else ""
-        head = (
-            f"{request.method} {self._to.base}{request.path} HTTP/1.1\r\n"
-            f"host: {self._host}\r\n{authorization}accept: {request.accept}\r\n"
-            f"user-agent: decube\r\ncontent-type: {request.media_type}\r\n"
-            f"content-length: {len(request.body)}\r\n\r\n"
-        )
-        return head.encode("latin-1") + request.body
-
-    @contextmanager
-    def _failures(self) -> Iterator[None]:
-        """Name the reason for what fails."""
-        try:
-            yield
-        except TimeoutError as error:
-            raise Unavailable(f"{self._to.address} did not answer in time") from error
-        except ssl.SSLError as error:
-            raise handshake_error(self._to.address, error) from error
-        except OSError as error:
-            raise Unavailable(
-                f"cannot reach {self._to.address}: {failure_reason(error)}"
-            ) from error
-        except httptools.HttpParserError as error:
-            raise unexpected_response("with something that is not HTTP") from error
-
-    async def _exchange(self, connection: Connection, message: bytes) -> Response:
-        try:
-            answer = await connection.exchange(message)
-        except BaseException:
-            connection.close()
-            raise
-        if connection.is_reusable and len(self._idle) < _IDLE_MAX:
-            self._idle.append(connection)
-        else:
-            connection.close()
-        return answer
-
-    async def _connect(self, connection: C) -> C:
-        to = self._to
-        if to.places is None:
-            place = ServerAddress(to.host, to.port or _PORTS[to.context is None])
-            return await self._connect_to(place, connection)
-        *others, last = to.places.all()
-        for place in others:
-            try:
-                await self._connect_to(place, connection, _CONNECT_S_MAX / 3)
-            except OSError:  # also a timeout
-                continue
-            to.places.prefer(place)
-            return connection
-        await self._connect_to(last, connection)
-        to.places.prefer(last)
-        return connection
-
-    async def _connect_to(
-        self, place: ServerAddress, connection: C, timeout_s: float = _CONNECT_S_MAX
-    ) -> C:
-        loop, to = asyncio.get_running_loop(), self._to
-        async with asyncio.timeout(timeout_s):
-            if self._tunnel is not None:
-                # The transport closes its own copy, at a later time.
-                await loop.create_unix_connection(
-                    lambda: connection,
-                    sock=self._tunnel.dup(),
-                    ssl=to.context,
-                    server_hostname=to.name,
-                )
-            elif to.socket is not None:
-                with short_address(to.socket) as path:
-                    await loop.create_unix_connection(lambda: connection, path)
-            else:
-                await loop.create_connection(
-                    lambda: connection, *place, ssl=to.context, server_hostname=to.name
-                )
-        return connection
 
     def close(self) -> None:
         """Close the idle connections."""
         while self._idle:
             self._idle.pop().close()
 
+    def _encode(self, request: Request, token: str) -> bytes:
+        headers = [
+            *self._headers,
+            ("accept", request.accept),
+            ("content-type", request.media_type),
+            ("content-length", str(len(request.body))),
+        ]
+        if authorization := f"Bearer {token}" if token else request.authorization:
+            headers.append(("authorization", authorization))
+        target = self._target_prefix + request.path
+        return encode_request_head(request.method, target, headers) + request.body
 
-# MERGED HTTP connections for asyncio, each with one request at a time.
+    async def _send_on_any_connection(self, message: bytes) -> Response:
+        while self._idle:
+            try:
+                return await self._exchange(self._idle.pop(), message)
+            except OSError:
+                continue
+        return await self._exchange(await self._connect(_Connection()), message)
 
-_UNREAD_BYTES_MAX: Final = 1 << 20
-_ERRORS: Final = 300
-_LOSS_S: Final = 20
-"""A server that confirms nothing for this time is gone."""
+    async def _exchange(self, connection: _Connection, message: bytes) -> Response:
+        try:
+            response = await connection.exchange(message)
+        except BaseException:
+            connection.close()
+            raise
+        if connection.is_reusable and len(self._idle) < _IDLE_CONNECTIONS_MAX:
+            self._idle.append(connection)
+        else:
+            connection.close()
+        return response
+
+    async def _read_chunks(
+        self, connection: _StreamingConnection, idle_timeout_s: float
+    ) -> AsyncIterator[bytes]:
+        with self._translate_errors():
+            while True:
+                async with asyncio.timeout(idle_timeout_s):
+                    chunk = await connection.read()
+                if not chunk:
+                    return
+                yield chunk
+
+    def _fail_over(self) -> None:
+        """Move the current server to the end of the failover list."""
+        if (failover := self._destination.failover) is not None:
+            failover.put_last(failover.all()[0])
+            self.close()
+
+    @contextmanager
+    def _translate_errors(self) -> Iterator[None]:
+        """Raise socket, TLS and parser errors as `Unavailable`."""
+        address = self._destination.address
+        try:
+            yield
+        except TimeoutError as error:
+            raise Unavailable(f"{address} did not answer in time") from error
+        except ssl.SSLError as error:
+            raise handshake_error(address, error) from error
+        except OSError as error:
+            raise Unavailable(f"cannot reach {address}: {failure_reason(error)}") from error
+        except httptools.HttpParserError as error:
+            raise unexpected_response("with something that is not HTTP") from error
+
+    async def _connect(self, connection: ConnectionT) -> ConnectionT:
+        destination = self._destination
+        if (failover := destination.failover) is None:
+            port = destination.port or (_HTTPS_PORT if destination.context else _HTTP_PORT)
+            await self._connect_to(ServerAddress(destination.host, port), connection)
+            return connection
+        *preferred, last = failover.all()
+        for server in preferred:
+            try:
+                await self._connect_to(server, connection, _CONNECT_TIMEOUT_S / 3)
+            except OSError:  # also a timeout
+                continue
+            failover.prefer(server)
+            return connection
+        await self._connect_to(last, connection)
+        failover.prefer(last)
+        return connection
+
+    async def _connect_to(
+        self, server: ServerAddress, connection: _Connection, timeout_s: float = _CONNECT_TIMEOUT_S
+    ) -> None:
+        loop, destination = asyncio.get_running_loop(), self._destination
+        tls, name = destination.context, destination.name
+        async with asyncio.timeout(timeout_s):
+            if self._tunnel is not None:
+                # The transport closes its own copy of the socket, later.
+                await loop.create_unix_connection(
+                    lambda: connection, sock=self._tunnel.dup(), ssl=tls, server_hostname=name
+                )
+            elif destination.socket is not None:
+                with short_address(destination.socket) as path:
+                    await loop.create_unix_connection(lambda: connection, path)
+            elif not destination.proxy:
+                await loop.create_connection(
+                    lambda: connection, *server, ssl=tls, server_hostname=name
+                )
+            elif tls is None:
+                await _connect_to_proxy(destination.proxy, connection)
+            else:
+                tunnel = await _open_proxy_tunnel(destination.proxy, server)
+                transport = await loop.start_tls(
+                    tunnel, connection, tls, server_hostname=name or server.host
+                )
+                connection.connection_made(cast("asyncio.Transport", transport))
 
 
-class Response(NamedTuple):
-    """A response with any status."""
+async def split_lines(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
+    """Yield the non-empty lines that each chunk completes."""
+    partial_line = b""
+    async for chunk in chunks:
+        *lines, partial_line = (partial_line + chunk).split(b"\n")
+        yield [line for line in lines if line]
 
-    status: int
-    body: bytes
+
+def enable_keepalive(sock: socket.socket | None) -> None:
+    """Enable TCP keepalive, so that an idle connection detects a dead peer."""
+    if sock is None or sock.family == socket.AF_UNIX:
+        return
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    if hasattr(socket, "TCP_USER_TIMEOUT"):
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _DEAD_PEER_TIMEOUT_S // 2)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _DEAD_PEER_TIMEOUT_S // 4)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _DEAD_PEER_TIMEOUT_S * 1000)
 
 
-class Connection(asyncio.Protocol):
-    """One connection, with one request at a time."""
+async def _connect_to_proxy(proxy: str, connection: _Connection) -> asyncio.Transport:
+    url = urlsplit(proxy)
+    is_secure = url.scheme == "https"
+    port = url.port or (_HTTPS_PORT if is_secure else _HTTP_PORT)
+    transport, _ = await asyncio.get_running_loop().create_connection(
+        lambda: connection, url.hostname or "", port, ssl=is_secure or None
+    )
+    return transport
+
+
+async def _open_proxy_tunnel(proxy: str, server: ServerAddress) -> asyncio.Transport:
+    """Open a tunnel to a server with `CONNECT`."""
+    connection, authority = _StreamingConnection(), str(Address(*server))
+    transport = await _connect_to_proxy(proxy, connection)
+    headers = [("host", authority), *_proxy_headers(proxy)]
+    is_open = False
+    try:
+        response = await connection.exchange(encode_request_head("CONNECT", authority, headers))
+        is_open = is_success(response.status)
+    finally:
+        if not is_open:
+            connection.close()
+    if not is_open:
+        raise ConnectionError(f"the proxy responded with status {response.status}")
+    return transport
+
+
+def _proxy_headers(proxy: str) -> list[tuple[str, str]]:
+    """Return `Proxy-Authorization` if the URL of a proxy contains credentials."""
+    url = urlsplit(proxy)
+    if url.username is None:
+        return []
+    credentials = f"{unquote(url.username)}:{unquote(url.password or '')}".encode()
+    return [("proxy-authorization", f"Basic {base64.b64encode(credentials).decode()}")]
+
+
+class _Connection(asyncio.Protocol):
+    """A connection with one request at a time. httptools calls the `on_*` methods."""
 
     def __init__(self) -> None:
         self.is_reusable = False
         self._parser = httptools.HttpResponseParser(self)
-        self._answer: asyncio.Future[Response] | None = None
+        self._response: asyncio.Future[Response] | None = None
         self._body: list[bytes] = []
         self._transport: asyncio.Transport | None = None
 
@@ -234,111 +307,91 @@ class Connection(asyncio.Protocol):
         """Send a request and return its response. Raises `OSError` and `HttpParserError`."""
         if self._transport is None or self._transport.is_closing():
             raise ConnectionResetError("the connection was closed")
-        self._answer = asyncio.get_running_loop().create_future()
+        self._response = asyncio.get_running_loop().create_future()
         self._transport.write(message)
-        return await self._answer
+        return await self._response
 
     def close(self) -> None:
-        """Close it at once."""
+        """Abort the connection."""
         if self._transport is not None:
             self._transport.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Note the transport (asyncio)."""
         self._transport = cast("asyncio.Transport", transport)
         enable_keepalive(transport.get_extra_info("socket"))
 
     def data_received(self, data: bytes) -> None:
-        """Parse what arrived (asyncio)."""
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
             self._fail(error)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Fail the request (asyncio)."""
         self._fail(exc or ConnectionResetError("the connection was closed"))
 
     def on_body(self, body: bytes) -> None:
-        """Keep a part of the body (httptools)."""
         self._body.append(body)
 
     def on_message_complete(self) -> None:
-        """Return the response (httptools)."""
-        answer = Response(self._parser.get_status_code(), b"".join(self._body))
+        response = Response(self._parser.get_status_code(), b"".join(self._body))
         self._body.clear()
         self.is_reusable = self._parser.should_keep_alive()
-        if self._answer is not None and not self._answer.done():
-            self._answer.set_result(answer)
+        self._resolve(response)
+
+    def _resolve(self, response: Response) -> None:
+        if self._response is not None and not self._response.done():
+            self._response.set_result(response)
 
     def _fail(self, error: Exception) -> None:
-        if self._answer is not None and not self._answer.done():
-            self._answer.set_exception(error)
+        if self._response is not None and not self._response.done():
+            self._response.set_exception(error)
 
 
-def enable_keepalive(connection: socket.socket | None) -> None:
-    """Let a connection end when the server's machine vanishes, also while nothing is sent."""
-    if connection is None or connection.family == socket.AF_UNIX:
-        return
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    if hasattr(socket, "TCP_USER_TIMEOUT"):
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _LOSS_S // 2)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _LOSS_S // 4)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _LOSS_S * 1000)
-
-
-class StreamingConnection(Connection):
-    """A connection for one response, which is read as it arrives.
-
-    A slow reader slows the server down instead of filling the memory.
-    """
+class _StreamingConnection(_Connection):
+    """A connection for one streaming response. A slow reader applies backpressure."""
 
     def __init__(self) -> None:
         super().__init__()
-        self._unread: list[bytes] = []
-        self._unread_bytes = 0
-        self._has_more = asyncio.Event()
-        self._failure: Exception | None = None
+        self._buffer: list[bytes] = []
+        self._buffered_bytes = 0
+        self._is_readable = asyncio.Event()
+        self._error: Exception | None = None
         self._is_complete = False
 
     async def read(self) -> bytes:
-        """Return what arrived since the last call, empty at the end. Raises `OSError`."""
-        await self._has_more.wait()
-        piece = b"".join(self._unread)
-        self._unread.clear()
-        self._unread_bytes = 0
-        if not piece and self._failure is not None and not self._is_complete:
-            raise self._failure
-        if self._failure is None and not self._is_complete:
-            self._has_more.clear()
+        """Return the bytes received since the last call, or b"" at the end. Raises `OSError`."""
+        await self._is_readable.wait()
+        chunk = b"".join(self._buffer)
+        self._buffer.clear()
+        self._buffered_bytes = 0
+        if not chunk and self._error is not None and not self._is_complete:
+            raise self._error
+        if self._error is None and not self._is_complete:
+            self._is_readable.clear()
             if self._transport is not None:
                 self._transport.resume_reading()
-        return piece
+        return chunk
 
     def on_headers_complete(self) -> None:
-        """Return the status, so that the body can be read (httptools)."""
-        status = self._parser.get_status_code()
-        if status < _ERRORS and self._answer is not None and not self._answer.done():
-            self._answer.set_result(Response(status, b""))
+        if (status := self._parser.get_status_code()) < _ERROR_STATUS_MIN:
+            self._resolve(Response(status, b""))
 
     def on_body(self, body: bytes) -> None:
-        """Keep a part of the body (httptools)."""
-        if self._parser.get_status_code() >= _ERRORS:
+        if self._parser.get_status_code() >= _ERROR_STATUS_MIN:
             super().on_body(body)
             return
-        self._unread.append(body)
-        self._unread_bytes += len(body)
-        self._has_more.set()
-        if self._unread_bytes > _UNREAD_BYTES_MAX and self._transport is not None:
+        self._buffer.append(body)
+        self._buffered_bytes += len(body)
+        self._is_readable.set()
+        if self._buffered_bytes > _BUFFERED_BYTES_MAX and self._transport is not None:
             self._transport.pause_reading()
 
     def on_message_complete(self) -> None:
-        """Return the response (httptools)."""
         self._is_complete = True
-        self._has_more.set()
+        self._is_readable.set()
         super().on_message_complete()
 
     def _fail(self, error: Exception) -> None:
-        self._failure = error
-        self._has_more.set()
+        self._error = error
+        self._is_readable.set()
         super()._fail(error)

@@ -1,10 +1,7 @@
-"""The client of the REST API: JSON in, JSON out, errors as the kinds of `kit.errors`.
+"""The blocking client of the REST API: JSON in, JSON out, errors as the classes of `kit.errors`.
 
-An address is a URL, or `unix:PATH` for the socket in the data directory of a server, whose owner
-may do everything. Requests carry `token` if it is set.
-
-It uses `http.client`, because importing a larger HTTP library takes a quarter of a second, which a
-user notices in each command.
+An address is a URL, or `unix:PATH` for the socket in a server's data directory, whose owner has
+all permissions.
 """
 
 from __future__ import annotations
@@ -17,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
+from decube.client.destination import Destination
 from decube.client.responses import (
     decode_response,
     error_from_response,
@@ -25,13 +23,12 @@ from decube.client.responses import (
 )
 from decube.client.tls import handshake_error
 from decube.kit.errors import DecubeError, Invalid, Unavailable
-from decube.kit.http.connections import UnixConnection
+from decube.kit.http.connections import new_connection
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from decube.client.failover import FailoverList
     from decube.client.tls import ClientTls
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:8080"
@@ -43,51 +40,34 @@ SCHEDULES: Final = "/api/v1/schedules"
 EXECUTORS: Final = "/api/v1/executors"
 SNAPSHOTS: Final = "/api/v1/snapshots"
 _UNIX: Final = "unix:"
-_OK_BELOW: Final = 300
+_ERROR_STATUS_MIN: Final = 300
 _HEALTH_STATUSES: Final = (200, 503)
-_PIECE_BYTES: Final = 1 << 20
+_CHUNK_BYTES: Final = 1 << 20
 _WAIT_LONGER: Final = "--timeout waits longer for an answer"
 
 
 class Upload(NamedTuple):
-    """Bytes to send, and their number."""
+    """A request body that is streamed, with its size in bytes."""
 
     content: Iterable[bytes]
     size: int
     media_type: str
 
 
-class Destination(NamedTuple):
-    """Where requests go, for other HTTP clients. `context` is None without TLS.
-
-    `name` is what the server's certificate must have, if it is not `host`. `places` has equal
-    servers with certificates for their own addresses, which are used instead of `host` and `port`.
-    """
-
-    address: str
-    host: str
-    port: int | None
-    base: str
-    context: ssl.SSLContext | None
-    socket: Path | None
-    name: str | None = None
-    places: FailoverList | None = None
-
-
 class RestClient:
-    """Calls one server. Each request has its own connection, and is not retried.
+    """A client of one server. Each request has its own connection, and is not retried.
 
-    Only a request that the server refused for lack of the owner's token is sent again, with that.
+    The exception: if a route requires the owner's local token, the request is repeated with it.
     """
 
     def __init__(self, address: str, timeout_s: float, tls: ClientTls | None = None) -> None:
         self.token = ""
         self.is_token_given = False
-        """Whether the user chose the token for this command, and not by an earlier login."""
+        """Whether the token came from a flag or variable, rather than from `decube login`."""
         self.find_local_token: Callable[[RestClient], str] | None = None
-        """Finds the owner's token for a route that asks for it."""
+        """Looks up the owner's local token when a route requires it."""
         self.accept = ""
-        """The media type of responses, if the server has a choice."""
+        """The `Accept` header, if not empty."""
         self.peer: tuple[str, int] | None = None
         """The IP address and port that the last request reached; None for a Unix socket."""
         self.timeout_s = timeout_s
@@ -98,40 +78,40 @@ class RestClient:
             self.address = f"{_UNIX}{self._socket}"
             self._host, self._port, self._base = "localhost", None, ""
             return
-        wants_tls = tls is not None and tls.is_given
-        scheme = "https" if wants_tls else "http"
-        parts = urlsplit(address if "://" in address else f"{scheme}://{address}")
+        requires_tls = tls is not None and tls.is_given
+        scheme = "https" if requires_tls else "http"
+        url = urlsplit(address if "://" in address else f"{scheme}://{address}")
         try:
-            port = parts.port
+            port = url.port
         except ValueError:
             port = -1
-        if parts.scheme not in ("http", "https") or not parts.hostname or port == -1:
+        if url.scheme not in ("http", "https") or not url.hostname or port == -1:
             raise Invalid(
                 f'"{address}" is not an address: write it like http://{DEFAULT_ADDRESS}',
                 field="address",
             )
-        if parts.scheme == "http" and wants_tls:
+        if url.scheme == "http" and requires_tls:
             raise Invalid(
                 f"certificates need TLS: write https:// instead of {address}",
                 field="address",
             )
-        self.address = f"{parts.scheme}://{parts.netloc}"
-        if parts.scheme == "https":
+        self.address = f"{url.scheme}://{url.netloc}"
+        if url.scheme == "https":
             self._context = ssl.create_default_context() if tls is None else tls.context()
-        self._host = parts.hostname
+        self._host = url.hostname
         self._port = port
-        self._base = parts.path.rstrip("/")
+        self._base = url.path.rstrip("/")
 
     @property
     def destination(self) -> Destination:
-        """Return where the requests go."""
+        """The connection settings, for use with `HttpClient`."""
         return Destination(
             self.address, self._host, self._port, self._base, self._context, self._socket
         )
 
     @property
     def is_local(self) -> bool:
-        """Whether the address is always one of this machine."""
+        """Whether the server address is a loopback address."""
         return self._host in ("localhost", "::1") or self._host.startswith("127.")
 
     def call(
@@ -141,114 +121,116 @@ class RestClient:
         *,
         query: Mapping[str, str] | None = None,
         body: object = None,
-    ) -> Any:  # noqa: ANN401 - what JSON holds
-        """Make a request and return the decoded answer. Raises the error in the answer."""
-        with self._answer(method, path, query, body, self.timeout_s) as answer:
-            return decode_response(self._body(answer), answer.status)
+    ) -> Any:  # noqa: ANN401 - decoded JSON
+        """Send a request, and return the decoded response. Raises the error that it reports."""
+        with self._open(method, path, query, body, self.timeout_s) as response:
+            return decode_response(self._read_body(response), response.status)
 
     def use_local_token(self) -> bool:
-        """Continue as the owner of the server, if this user is that. Return whether it is new."""
+        """Switch to the owner's local token, and return whether it could be read. Tries once."""
         find, self.find_local_token = self.find_local_token, None
         token = find(self) if find is not None else ""
         self.token = token or self.token
         return bool(token)
 
-    def health(self, query: Mapping[str, str]) -> Any:  # noqa: ANN401 - what JSON holds
-        """Return the health of the server; an unhealthy one is an answer, not an error."""
-        with self._reply("GET", "/health", query, None) as (answer, _):
-            text = self._body(answer)
-            if answer.status not in _HEALTH_STATUSES:
-                raise error_from_response(answer.status, text)
-            return decode_response(text, answer.status)
+    def health(self, query: Mapping[str, str]) -> Any:  # noqa: ANN401 - decoded JSON
+        """Return the response of `/health`, without raising if the server is unhealthy."""
+        with self._exchange("GET", "/health", query, None) as (response, _):
+            content = self._read_body(response)
+            if response.status not in _HEALTH_STATUSES:
+                raise error_from_response(response.status, content)
+            return decode_response(content, response.status)
 
     @contextlib.contextmanager
     def stream(
-        self, path: str, query: Mapping[str, str], *, silence_s_max: float
+        self, path: str, query: Mapping[str, str], *, idle_timeout_s: float
     ) -> Iterator[Iterator[Any]]:
         """Open a stream of JSON lines.
 
-        It ends or raises `Unavailable` when the server stops, or sends nothing for `silence_s_max`.
+        It ends or raises `Unavailable` when the server stops, or is idle for `idle_timeout_s`.
         """
-        with self._answer("GET", path, query, None, silence_s_max) as answer:
-            yield self._lines(answer)
+        with self._open("GET", path, query, None, idle_timeout_s) as response:
+            yield self._json_lines(response)
 
-    def upload(self, path: str, upload: Upload) -> Any:  # noqa: ANN401 - what JSON holds
-        """Send bytes of any length and return the decoded answer."""
+    def upload(self, path: str, upload: Upload) -> Any:  # noqa: ANN401 - decoded JSON
+        """Stream a request body with PUT, and return the decoded response."""
         self.use_local_token()  # the bytes cannot be sent twice
-        with self._answer("PUT", path, None, upload, self.timeout_s) as answer:
-            return decode_response(self._body(answer), answer.status)
+        with self._open("PUT", path, None, upload, self.timeout_s) as response:
+            return decode_response(self._read_body(response), response.status)
 
     @contextlib.contextmanager
     def download(self, path: str) -> Iterator[tuple[int | None, Iterator[bytes]]]:
-        """Open a download: its size, if the server sends it first, and its bytes.
+        """Open a download, and yield its `Content-Length`, if any, and its chunks.
 
         Raises `Unavailable` if bytes are missing.
         """
-        with self._answer("GET", path, None, None, self.timeout_s) as answer:
-            length = answer.headers.get("Content-Length")
-            if length is None and not answer.chunked:
+        with self._open("GET", path, None, None, self.timeout_s) as response:
+            length = response.headers.get("Content-Length")
+            if length is None and not response.chunked:
                 raise Unavailable(
                     f"{self.address} sends the file without a length: its end cannot be checked",
                     hint="a proxy in between removes the length: ask the server directly",
                 )
             size = None if length is None else int(length)
-            yield size, self._pieces(answer, size)
+            yield size, self._download_chunks(response, size)
 
     @contextlib.contextmanager
     def read(
-        self, path: str, query: Mapping[str, str], *, silence_s_max: float
+        self, path: str, query: Mapping[str, str], *, idle_timeout_s: float
     ) -> Iterator[tuple[http.client.HTTPMessage, Iterator[bytes]]]:
-        """Open a response that can grow: its headers, and its bytes as they arrive.
+        """Open a streaming response, and yield its headers and its chunks.
 
-        They end after a silence, too. Raises `Unavailable` if the connection breaks.
+        The chunks also end after the idle timeout. Raises `Unavailable` if the connection breaks.
         """
-        with self._answer("GET", path, query, None, silence_s_max) as answer:
-            yield answer.headers, self._arriving(answer)
+        with self._open("GET", path, query, None, idle_timeout_s) as response:
+            yield response.headers, self._stream_chunks(response)
 
-    def _arriving(self, answer: http.client.HTTPResponse) -> Iterator[bytes]:
+    def _stream_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
         try:
-            while piece := answer.read1(_PIECE_BYTES):
-                yield piece
+            while chunk := response.read1(_CHUNK_BYTES):
+                yield chunk
         except TimeoutError:
             return
         except (OSError, http.client.HTTPException) as error:
-            raise self._ended_early(failure_reason(error)) from error
+            raise self._truncated_error(failure_reason(error)) from error
 
-    def _pieces(self, answer: http.client.HTTPResponse, size: int | None) -> Iterator[bytes]:
-        """Read the body; http.client checks the end of one without a size, which has chunks."""
-        left = size
-        while left != 0:
-            wanted = _PIECE_BYTES if left is None else min(left, _PIECE_BYTES)
-            piece = self._body(answer, wanted)
-            if not piece:
+    def _download_chunks(
+        self, response: http.client.HTTPResponse, size: int | None
+    ) -> Iterator[bytes]:
+        """Yield a body of `size` bytes. For a chunked body, `http.client` detects truncation."""
+        remaining = size
+        while remaining != 0:
+            bytes_max = _CHUNK_BYTES if remaining is None else min(remaining, _CHUNK_BYTES)
+            chunk = self._read_body(response, bytes_max)
+            if not chunk:
                 break
-            left = None if left is None else left - len(piece)
-            yield piece
-        if left:
-            raise self._ended_early(f"{left} bytes are missing")
+            remaining = None if remaining is None else remaining - len(chunk)
+            yield chunk
+        if remaining:
+            raise self._truncated_error(f"{remaining} bytes are missing")
 
-    def _body(self, answer: http.client.HTTPResponse, bytes_max: int | None = None) -> bytes:
+    def _read_body(self, response: http.client.HTTPResponse, bytes_max: int | None = None) -> bytes:
         """Read the body of a response, or its next bytes. Raises `Unavailable`."""
         try:
-            return answer.read(bytes_max)
+            return response.read(bytes_max)
         except (OSError, http.client.HTTPException) as error:
-            raise self._ended_early(failure_reason(error)) from error
+            raise self._truncated_error(failure_reason(error)) from error
 
-    def _ended_early(self, reason: str) -> Unavailable:
+    def _truncated_error(self, reason: str) -> Unavailable:
         return Unavailable(f"the response of {self.address} ended early: {reason}")
 
-    def _lines(self, answer: http.client.HTTPResponse) -> Iterator[Any]:
+    def _json_lines(self, response: http.client.HTTPResponse) -> Iterator[Any]:
         try:
-            for line in answer:
+            for line in response:
                 if line.strip():
-                    yield decode_response(line, answer.status)
+                    yield decode_response(line, response.status)
         except (OSError, http.client.HTTPException) as error:
             raise Unavailable(
                 f"the stream of {self.address} ended: {failure_reason(error)}"
             ) from error
 
     @contextlib.contextmanager
-    def _answer(
+    def _open(
         self,
         method: str,
         path: str,
@@ -256,51 +238,55 @@ class RestClient:
         body: object,
         read_timeout_s: float,
     ) -> Iterator[http.client.HTTPResponse]:
-        """Make a request. Raises the error in the answer."""
-        with self._reply(method, path, query, body) as (answer, channel):
-            if answer.status < _OK_BELOW:
-                channel.settimeout(read_timeout_s)
-                yield answer
+        """Send a request, and yield a successful response. Raises the error in any other."""
+        with self._exchange(method, path, query, body) as (response, sock):
+            if response.status < _ERROR_STATUS_MIN:
+                sock.settimeout(read_timeout_s)
+                yield response
                 return
-            error = error_from_response(answer.status, self._body(answer))
-        if isinstance(body, Upload) or not (_asks_for_owner(error) and self.use_local_token()):
+            error = error_from_response(response.status, self._read_body(response))
+        if isinstance(body, Upload) or not (
+            _requires_local_token(error) and self.use_local_token()
+        ):
             raise error
-        with self._answer(method, path, query, body, read_timeout_s) as answer:
-            yield answer
+        with self._open(method, path, query, body, read_timeout_s) as response:
+            yield response
 
     @contextlib.contextmanager
-    def _reply(
+    def _exchange(
         self, method: str, path: str, query: Mapping[str, str] | None, body: object
     ) -> Iterator[tuple[http.client.HTTPResponse, socket.socket]]:
-        """Make a request; return any answer, also an error, and its socket."""
-        connection = self._connection()
+        """Send a request, and yield the response, whatever its status, and its socket."""
+        connection = new_connection(
+            self._socket or self._host, self._port, timeout_s=self.timeout_s, tls=self._context
+        )
         target = self._base + path + ("?" + urlencode(query) if query else "")
         try:
             try:
                 connection.connect()
                 # The connection forgets it if the response is the last one on it.
-                channel = connection.sock
+                sock = connection.sock
                 if self._socket is None:
-                    self.peer = channel.getpeername()[:2]
+                    self.peer = sock.getpeername()[:2]
             except ssl.SSLError as error:
                 raise handshake_error(self.address, error) from error
             except OSError as error:
-                raise self._unreachable(error) from error
+                raise self._unreachable_error(error) from error
             try:
                 self._send(connection, method, target, body)
-                answer = connection.getresponse()
+                response = connection.getresponse()
             except ssl.SSLError as error:
-                # In TLS 1.3 a server refuses a client after the handshake.
+                # In TLS 1.3 a server rejects a client certificate after the handshake.
                 raise handshake_error(self.address, error) from error
             except OSError as error:
-                raise self._unanswered(method, error) from error
+                raise self._no_response_error(method, error) from error
             except http.client.HTTPException as error:
                 raise unexpected_response("with something that is not HTTP") from error
-            yield answer, channel
+            yield response, sock
         finally:
             connection.close()
 
-    def _unreachable(self, error: OSError) -> Unavailable:
+    def _unreachable_error(self, error: OSError) -> Unavailable:
         unreachable = Unavailable(f"cannot reach {self.address}: {failure_reason(error)}")
         if self._socket is not None:
             hint = "only a running server has this socket, and only its owner and root can use it"
@@ -312,8 +298,8 @@ class RestClient:
             unreachable.details = {"hint": hint}
         return unreachable
 
-    def _unanswered(self, method: str, error: OSError) -> Unavailable:
-        """Return the error for a request that was sent."""
+    def _no_response_error(self, method: str, error: OSError) -> Unavailable:
+        """Return the error for a request that was sent but got no response."""
         reason = "in time" if isinstance(error, TimeoutError) else f"({failure_reason(error)})"
         if method == "GET":
             return Unavailable(f"{self.address} did not answer {reason}", hint=_WAIT_LONGER)
@@ -321,15 +307,6 @@ class RestClient:
             f"{self.address} did not answer {reason} and may have executed the request",
             hint=f"check the result before you repeat it; {_WAIT_LONGER}",
         )
-
-    def _connection(self) -> http.client.HTTPConnection:
-        if self._socket is not None:
-            return UnixConnection(self._socket, self.timeout_s)
-        if self._context is not None:
-            return http.client.HTTPSConnection(
-                self._host, self._port, timeout=self.timeout_s, context=self._context
-            )
-        return http.client.HTTPConnection(self._host, self._port, timeout=self.timeout_s)
 
     def _send(
         self, connection: http.client.HTTPConnection, method: str, target: str, body: object
@@ -344,11 +321,11 @@ class RestClient:
             connection.request(method, target, body=content, headers=headers)
             return
         headers |= {"Content-Type": body.media_type, "Content-Length": str(body.size)}
-        # A server that refuses the upload can close it early; its answer has the reason.
+        # A server that rejects the upload can close it early; its response has the reason.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             connection.request(method, target, body=body.content, headers=headers)
 
 
-def _asks_for_owner(error: DecubeError) -> bool:
-    """Return whether the server did not execute a request, but would with the owner's token."""
+def _requires_local_token(error: DecubeError) -> bool:
+    """Return whether the server rejected a request only for lack of the owner's local token."""
     return error.details.get("accepts") == "local_token"

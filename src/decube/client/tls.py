@@ -1,4 +1,4 @@
-"""The certificates of a client: the CA that it trusts, and its own."""
+"""The TLS settings of clients, and the errors of failed handshakes."""
 
 import ssl
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from decube.kit.errors import DecubeError, Invalid, Unavailable, system_reason
 
 @dataclass(frozen=True, kw_only=True)
 class ClientTls:
-    """The certificates of a client. All are optional."""
+    """The optional CA, client certificate and key, from `--cacert`, `--cert` and `--key`."""
 
     cacert: Path | None = None
     cert: Path | None = None
@@ -45,8 +45,15 @@ class ClientTls:
         return context
 
 
+def insecure_tls_context() -> ssl.SSLContext:
+    """Return a context that accepts any server certificate, like Go's `InsecureSkipVerify`."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
 def handshake_error(address: str, error: ssl.SSLError) -> DecubeError:
-    """Return the reason for a failed TLS handshake, and the next step."""
+    """Return the error for a failed TLS handshake, with a hint."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return Unavailable(
             f"{address} is not trusted: {error.verify_message}",
@@ -66,7 +73,7 @@ def handshake_error(address: str, error: ssl.SSLError) -> DecubeError:
 
 
 def _check_pem(field: str, path: Path) -> None:
-    """Raise `Invalid` with the cause for files that OpenSSL refuses with an internal name."""
+    """Raise `Invalid` with a clear message for a file that OpenSSL would reject obscurely."""
     from decube.kit.pem_files import read_pem  # noqa: PLC0415 - only with TLS
 
     try:

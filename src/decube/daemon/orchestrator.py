@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.access.always_on import AlwaysOn
-from decube.client.failover import ServerAddress
+from decube.client.destination import ServerAddress
 from decube.daemon.etcd_health import EtcdHealth
 from decube.daemon.leader_work import run_on_primary, supervised
 from decube.daemon.own_agent import run_agent

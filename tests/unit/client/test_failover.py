@@ -7,9 +7,8 @@ import asyncio
 import pytest
 from tools.ports import free_port
 
-from decube.client.failover import FailoverList, ServerAddress
+from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.http_client import HttpClient, Request
-from decube.client.rest import Destination
 from decube.kit.errors import Unavailable
 
 
@@ -24,12 +23,12 @@ async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 async def test_the_next_server_answers_if_one_is_gone() -> None:
     lost, left = free_port(), free_port()
-    places = FailoverList([ServerAddress("127.0.0.1", lost), ServerAddress("127.0.0.1", left)])
-    http = HttpClient(Destination("the servers", "", None, "", None, None, places=places))
+    servers = FailoverList([ServerAddress("127.0.0.1", lost), ServerAddress("127.0.0.1", left)])
+    http = HttpClient(Destination("the servers", "", None, "", None, None, failover=servers))
     async with await asyncio.start_server(answer, "127.0.0.1", left):
         found = await http.send(Request("GET", "/"), token="", timeout_s=10)
         assert int(found.body) == left
-        assert places.all()[0].port == left, "it is tried first from now on"
+        assert servers.all()[0].port == left, "it is tried first from now on"
     with pytest.raises(Unavailable):
         await http.send(Request("GET", "/"), token="", timeout_s=10)
     http.close()
@@ -45,8 +44,8 @@ async def test_a_server_that_cannot_work_is_asked_last() -> None:
         writer.close()
 
     ill, well = free_port(), free_port()
-    places = FailoverList([ServerAddress("127.0.0.1", ill), ServerAddress("127.0.0.1", well)])
-    http = HttpClient(Destination("the servers", "", None, "", None, None, places=places))
+    servers = FailoverList([ServerAddress("127.0.0.1", ill), ServerAddress("127.0.0.1", well)])
+    http = HttpClient(Destination("the servers", "", None, "", None, None, failover=servers))
     async with (
         await asyncio.start_server(refuse, "127.0.0.1", ill),
         await asyncio.start_server(answer, "127.0.0.1", well),
@@ -58,9 +57,9 @@ async def test_a_server_that_cannot_work_is_asked_last() -> None:
 
 def test_a_preferred_server_stays_the_first_while_it_is_known() -> None:
     one, two, three = (ServerAddress("10.0.0.1", port) for port in (1, 2, 3))
-    places = FailoverList([one, two])
-    places.prefer(two)
-    places.replace([one, three, two])
-    assert places.all() == (two, one, three)
-    places.replace([three])
-    assert places.all() == (three,)
+    servers = FailoverList([one, two])
+    servers.prefer(two)
+    servers.replace([one, three, two])
+    assert servers.all() == (two, one, three)
+    servers.replace([three])
+    assert servers.all() == (three,)

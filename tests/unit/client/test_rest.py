@@ -98,7 +98,7 @@ def test_a_stream_may_be_silent_for_longer_than_a_request() -> None:
 
     with (
         responding(respond) as address,
-        RestClient(address, 0.1).stream("/x", {}, silence_s_max=WAIT_S_MAX) as lines,
+        RestClient(address, 0.1).stream("/x", {}, idle_timeout_s=WAIT_S_MAX) as lines,
     ):
         assert list(lines) == [1]
 
@@ -108,7 +108,7 @@ def test_a_stream_on_a_dead_connection_ends() -> None:
     first = HEAD + b"Transfer-Encoding: chunked\r\n\r\n2\r\n1\n\r\n"
     with (
         answering(first, ends=False) as client,
-        client.stream("/x", {}, silence_s_max=0.1) as lines,
+        client.stream("/x", {}, idle_timeout_s=0.1) as lines,
     ):
         assert next(lines) == 1
         with pytest.raises(Unavailable, match="no answer in time"):

@@ -1,4 +1,4 @@
-"""The small HTTP server of managers keeps to the protocol, whatever a client sends."""
+"""The small HTTP server keeps to the protocol, whatever a client sends."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Conflict, Unavailable
-from decube.kit.http.server import REQUEST_BYTES_MAX, HttpServer, Response, json_response
+from decube.kit.http.server import API_LIMITS, HttpServer, Response, json_response
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 HEAD = "Host: a\r\n"
 
 
-async def answer(request: Request) -> Response | JsonLines:
-    """Answer what the path asks for."""
+async def handle(request: Request) -> Response | JsonLines:
+    """Return the response that the path selects."""
     match request.path:
         case "/conflict":
             raise Conflict("no", hint="yes")
@@ -40,31 +40,31 @@ async def lines() -> JsonLines:
 
 @asynccontextmanager
 async def connected() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    connections = HttpServer(answer)
-    server = await asyncio.start_server(connections.serve, "127.0.0.1", 0)
+    http = HttpServer(handle)
+    server = await asyncio.start_server(http.serve, "127.0.0.1", 0)
     reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
     try:
         yield reader, writer
     finally:
         writer.close()
-        connections.close()
+        http.close()
         server.close()
 
 
 async def exchange(text: str) -> str:
-    """Send a text and return everything that the server answers until it closes."""
+    """Send a text and return everything that the server sends until it closes."""
     async with asyncio.timeout(30), connected() as (reader, writer):
         writer.write(text.encode())
         await writer.drain()
         return (await reader.read()).decode()
 
 
-async def test_requests_of_one_connection_are_answered_in_turn() -> None:
+async def test_requests_of_one_connection_are_handled_in_turn() -> None:
     first = f"GET /a?x=1 HTTP/1.1\r\n{HEAD}\r\n"
     second = f"POST /b HTTP/1.1\r\n{HEAD}Content-Length: 3\r\nConnection: close\r\n\r\nabc"
-    found = await exchange(first + second)
-    assert found.count("HTTP/1.1 200 OK") == 2
-    assert found.index('["GET","/a",{"x":"1"},0]') < found.index('["POST","/b",{},3]')
+    response = await exchange(first + second)
+    assert response.count("HTTP/1.1 200 OK") == 2
+    assert response.index('["GET","/a",{"x":"1"},0]') < response.index('["POST","/b",{},3]')
 
 
 async def test_a_request_can_arrive_in_pieces() -> None:
@@ -77,9 +77,9 @@ async def test_a_request_can_arrive_in_pieces() -> None:
 
 
 async def test_head_has_the_length_and_no_body() -> None:
-    found = await exchange(f"HEAD /a HTTP/1.1\r\n{HEAD}Connection: close\r\n\r\n")
-    assert "Content-Length: 19\r\n" in found
-    assert found.endswith("\r\n\r\n")
+    response = await exchange(f"HEAD /a HTTP/1.1\r\n{HEAD}Connection: close\r\n\r\n")
+    assert "Content-Length: 19\r\n" in response
+    assert response.endswith("\r\n\r\n")
 
 
 @pytest.mark.parametrize(
@@ -91,28 +91,28 @@ async def test_head_has_the_length_and_no_body() -> None:
     ],
 )
 async def test_errors_have_the_form_of_all_apis(path: str, status: str, text: str) -> None:
-    found = await exchange(f"GET {path} HTTP/1.1\r\n{HEAD}Connection: close\r\n\r\n")
-    assert found.startswith(f"HTTP/1.1 {status}\r\n")
-    assert text in found
+    response = await exchange(f"GET {path} HTTP/1.1\r\n{HEAD}Connection: close\r\n\r\n")
+    assert response.startswith(f"HTTP/1.1 {status}\r\n")
+    assert text in response
 
 
 async def test_lines_end_with_the_connection() -> None:
-    found = await exchange(f"POST /lines HTTP/1.1\r\n{HEAD}\r\n")
-    assert found.endswith("\r\n\r\n1\n2\n")
+    response = await exchange(f"POST /lines HTTP/1.1\r\n{HEAD}\r\n")
+    assert response.endswith("\r\n\r\n1\n2\n")
 
 
 @pytest.mark.parametrize(
     "text",
     [
         "no request\r\n\r\n",
-        f"GET / HTTP/1.1\r\nHost: {'a' * REQUEST_BYTES_MAX}\r\n\r\n",
+        f"GET / HTTP/1.1\r\nHost: {'a' * API_LIMITS.request_bytes_max}\r\n\r\n",
         f"POST / HTTP/1.1\r\n{HEAD}Content-Length: x\r\n\r\n",
     ],
 )
-async def test_other_input_is_refused(text: str) -> None:
-    found = await exchange(text)
-    assert found.startswith("HTTP/1.1 400 Bad Request\r\n")
-    assert '"code":"invalid"' in found
+async def test_other_input_is_rejected(text: str) -> None:
+    response = await exchange(text)
+    assert response.startswith("HTTP/1.1 400 Bad Request\r\n")
+    assert '"code":"invalid"' in response
 
 
 async def test_an_upgrade_to_http_2_is_ignored() -> None:

@@ -12,16 +12,15 @@ from __future__ import annotations
 import hashlib
 import hmac
 from datetime import datetime
-from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
 from decube.kit.clock import SystemClock
+from decube.kit.http.messages import is_success
 
 if TYPE_CHECKING:
-    import urllib.error
-    import urllib.request
     from collections.abc import Callable, Iterator, Mapping
+    from http.client import HTTPResponse
     from xml.etree import ElementTree as ET
 
     from decube.archives.location.credentials import AwsKeys
@@ -101,39 +100,25 @@ class S3Requests:
             if following == before:
                 raise S3RefusalError(200, "EndlessList")
 
-    @cached_property
-    def _opener(self) -> urllib.request.OpenerDirector:
-        """S3 redirects to another region, for which the signature is wrong."""
-        from decube.kit.http.urls import direct_opener  # noqa: PLC0415 - see above
-
-        return direct_opener()
-
     def _request(self, method: str, key: str, query: Mapping[str, str]) -> bytes:
-        from http.client import HTTPException  # noqa: PLC0415 - see above
-        from urllib.error import HTTPError  # noqa: PLC0415
-        from urllib.request import Request  # noqa: PLC0415
+        """Send a request. Redirects lead to another region, for which the signature is wrong."""
+        from decube.kit.http.urls import open_url  # noqa: PLC0415 - see above
 
         url = f"{self._bucket_url}/{quote(key, safe='/~')}"
         parameters = "&".join(
             f"{quote(name, safe='~')}={quote(value, safe='~')}"
             for name, value in sorted(query.items())
         )
-        request = Request(  # noqa: S310 - an endpoint that the user has set
-            f"{url}?{parameters}", method=method
-        )
-        for name, value in self._signed(method, url, parameters).items():
-            request.add_header(name, value)
-        try:
-            with self._opener.open(request, timeout=IDLE_S_MAX) as answer:
-                content: bytes = answer.read(ANSWER_BYTES_MAX)
-                if answer.length:
-                    raise ConnectionError("the answer of the server is not complete")
-                return content
-        except HTTPError as error:
-            with error:
-                raise _refusal(error) from error
-        except HTTPException as error:
-            raise ConnectionError("the answer of the server is not valid HTTP") from error
+        headers = self._signed(method, url, parameters)
+        with open_url(
+            f"{url}?{parameters}", method=method, headers=headers, timeout_s=IDLE_S_MAX
+        ) as response:
+            if not is_success(response.status):
+                raise _error_from(response)
+            content = response.read(ANSWER_BYTES_MAX)
+            if response.length:
+                raise ConnectionError("the answer of the server is not complete")
+            return content
 
     def _signed(self, method: str, url: str, parameters: str) -> dict[str, str]:
         """Return the headers of a request without a body, signed by AWS' version 4."""
@@ -192,12 +177,12 @@ def _text(element: ET.Element, name: str) -> str:
     return element.findtext(f"{{*}}{name}") or ""
 
 
-def _refusal(error: urllib.error.HTTPError) -> S3RefusalError:
+def _error_from(response: HTTPResponse) -> S3RefusalError:
     from xml.etree import ElementTree as ET  # noqa: PLC0415 - see above
 
-    region = error.headers.get("x-amz-bucket-region", "")
+    region = response.headers.get("x-amz-bucket-region", "")
     try:
-        root = ET.fromstring(error.read(ANSWER_BYTES_MAX))  # noqa: S314 - as above
+        root = ET.fromstring(response.read(ANSWER_BYTES_MAX))  # noqa: S314 - as above
     except ET.ParseError:
-        return S3RefusalError(error.code, "", region)
-    return S3RefusalError(error.code, _text(root, "Code"), region or _text(root, "Region"))
+        return S3RefusalError(response.status, "", region)
+    return S3RefusalError(response.status, _text(root, "Code"), region or _text(root, "Region"))

@@ -10,7 +10,7 @@ from typing import Any, Final
 from decube.cli.cluster.file import FILE_DEFAULT, read_text_of
 from decube.client.responses import decode_response, error_from_response
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
-from decube.kit.http.connections import UnixConnection
+from decube.kit.http.connections import new_connection
 
 ANSWER_S_MAX: Final = 60.0
 # A change can begin with a backup.
@@ -116,7 +116,7 @@ class ManagerClient:
 
         place = self._path.parent.parent
         usual_s = ANSWER_S_MAX if method == "GET" else CHANGE_S_MAX
-        connection = UnixConnection(self._path, self._timeout_s or usual_s)
+        connection = new_connection(self._path, timeout_s=self._timeout_s or usual_s)
         try:
             content = None if body is None else json.dumps(body)
             connection.request(method, path, body=content)

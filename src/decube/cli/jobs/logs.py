@@ -113,7 +113,7 @@ class _Printing:
     def print_part(self, following: dict[str, str]) -> bool:
         """Print what one response has. Return whether that is the whole log."""
         query = {**self.query, **following}
-        with self._client.read(self._path, query, silence_s_max=_SILENCE_S_MAX) as (headers, body):
+        with self._client.read(self._path, query, idle_timeout_s=_SILENCE_S_MAX) as (headers, body):
             attempt, offset = headers["decube-log-attempt"], int(headers["decube-log-offset"])
             self.query = {"attempt": attempt, "offset": str(offset)}
             for piece in body:
@@ -158,7 +158,7 @@ class _Printing:
 
     def _look_for_next_attempt(self) -> bool:
         """Continue with the latest attempt. Return whether that is another one."""
-        with self._client.read(self._path, {"limit": "0"}, silence_s_max=_SILENCE_S_MAX) as answer:
+        with self._client.read(self._path, {"limit": "0"}, idle_timeout_s=_SILENCE_S_MAX) as answer:
             latest = answer[0]["decube-log-attempt"]
         if latest == self.query["attempt"]:
             return False

@@ -105,7 +105,7 @@ class Following:
         if self._version:
             query["resource_version"] = self._version
         listed: set[tuple[str, str]] | None = None if self._version else set()
-        with self._client.stream(PODS, query, silence_s_max=_SILENCE_S_MAX) as lines:
+        with self._client.stream(PODS, query, idle_timeout_s=_SILENCE_S_MAX) as lines:
             for line in lines:
                 if line["type"] == "BOOKMARK":
                     if listed is not None:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import asynccontextmanager
+from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from urllib.parse import urlencode
 
 import msgspec
 
-from decube.client.http_client import HttpClient, Request
+from decube.client.http_client import HttpClient, Request, Response, split_lines
 from decube.client.kubernetes.errors import error_from_response, error_from_status
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping
+    from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.kubernetes.resource import TypedResource
@@ -33,6 +35,8 @@ class KubernetesClient:
     def __init__(self, config: ClientConfig, *, timeout_s: float = 30.0) -> None:
         self._http = HttpClient(config.destination)
         self._token = config.token
+        self._fetch_authorization = config.authorization
+        self._authorization: str | None = None
         self._timeout_s = timeout_s
 
     async def get(self, resource: TypedResource[ObjectT], namespace: str, name: str) -> ObjectT:
@@ -114,12 +118,11 @@ class KubernetesClient:
         """
         options = {"watch": "true", "allowWatchBookmarks": "true", "resourceVersion": version}
         path = f"{resource.path(namespace)}?{urlencode({**query, **options})}"
-        async with self._http.stream(
-            path, token=self._token, silence_s_max=_WATCH_IDLE_TIMEOUT_S, accept=accept
-        ) as (response, batches):
+        request = Request("GET", path, accept=accept)
+        async with self.stream(request, _WATCH_IDLE_TIMEOUT_S) as (response, chunks):
             if response.status >= HTTPStatus.MULTIPLE_CHOICES:
                 raise error_from_response(response.status, response.body)
-            async for lines in batches:
+            async for lines in split_lines(chunks):
                 events = [msgspec.json.decode(line) for line in lines]
                 for event in events:
                     if event["type"] == "ERROR":
@@ -137,12 +140,47 @@ class KubernetesClient:
     ) -> Any:  # noqa: ANN401 - decoded JSON
         """Send a request to any path, and return the decoded response."""
         content = b"" if body is None else msgspec.json.encode(body)
-        request = Request(method, path, content, media_type, accept)
-        response = await self._http.send(request, token=self._token, timeout_s=self._timeout_s)
+        response = await self.send(Request(method, path, content, media_type, accept))
         if response.status >= HTTPStatus.MULTIPLE_CHOICES:
             raise error_from_response(response.status, response.body)
         return msgspec.json.decode(response.body)
 
+    async def send(self, request: Request) -> Response:
+        """Send a request with the client's credentials, and return the raw response."""
+        send = partial(self._http.send, token=self._token, timeout_s=self._timeout_s)
+        response = await send(await self._authorize(request))
+        if self._drop_rejected_credentials(response):
+            response = await send(await self._authorize(request))
+        return response
+
+    @asynccontextmanager
+    async def stream(
+        self, request: Request, idle_timeout_s: float
+    ) -> AsyncGenerator[tuple[Response, AsyncIterator[bytes]]]:
+        """Open a streaming response with the client's credentials, such as a watch or a log."""
+        stream = partial(self._http.stream_bytes, token=self._token, idle_timeout_s=idle_timeout_s)
+        async with stream(await self._authorize(request)) as (response, chunks):
+            if not self._drop_rejected_credentials(response):
+                yield response, chunks
+                return
+        async with stream(await self._authorize(request)) as retried:
+            yield retried
+
     def close(self) -> None:
         """Close the idle connections."""
         self._http.close()
+
+    async def _authorize(self, request: Request) -> Request:
+        """Add the `Authorization` header of the credential provider, if there is one."""
+        if self._fetch_authorization is None:
+            return request
+        if self._authorization is None:
+            self._authorization = await self._fetch_authorization()
+        return request._replace(authorization=self._authorization)
+
+    def _drop_rejected_credentials(self, response: Response) -> bool:
+        """Forget the provider's credentials after a 401, and return whether to retry."""
+        if self._fetch_authorization is None or response.status != HTTPStatus.UNAUTHORIZED:
+            return False
+        self._authorization = None
+        return True

@@ -13,24 +13,26 @@ from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from decube.client.rest import Destination
+from decube.client.destination import Destination
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.go_base64 import decode_base64
 from decube.kit.text_files import read_text
 from decube.kit.yaml_documents import parse_document
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 
 _PROGRAMS: Final = ("exec", "auth-provider")
 
 
 class ClientConfig(NamedTuple):
-    """Where requests go, with which token, and the namespace that is meant without one."""
+    """The server, bearer token and default namespace of a client, like `rest.Config`."""
 
     destination: Destination
     token: str
     namespace: str
+    authorization: Callable[[], Awaitable[str]] | None = None
+    """Fetches an `Authorization` header instead of `token`: at first, and after each 401."""
 
 
 def load_client_config(file: Path, context: str = "") -> ClientConfig:

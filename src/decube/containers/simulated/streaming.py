@@ -9,10 +9,17 @@ import asyncio
 import json
 import signal
 from contextlib import suppress
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.containers.simulated.processes import SpawnError, StandardStreams
 from decube.containers.simulated.spdy import SpdyConnection
+from decube.kit.http.messages import (
+    Headers,
+    MalformedMessage,
+    encode_response_head,
+    read_request_head,
+)
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
@@ -22,15 +29,14 @@ if TYPE_CHECKING:
     from decube.containers.simulated.processes import Sink
     from decube.containers.simulated.runtime import SimulatedRuntime
     from decube.containers.simulated.spdy import SpdyStream
-
-if TYPE_CHECKING:
-    from decube.containers.simulated.runtime import SimulatedRuntime
     from decube.kit.ids import Ids
 
     _Request = pb.ExecRequest | pb.AttachRequest | pb.PortForwardRequest
 
 _PENDING_MAX: Final = 1000
 _HEAD_S_MAX: Final = 10.0
+_NO_BODY: Final = (("content-length", "0"), ("connection", "close"))
+_UPGRADE: Final = (("connection", "Upgrade"), ("upgrade", "SPDY/3.1"))
 _PROTOCOLS: Final = ("v4.channel.k8s.io", "portforward.k8s.io")
 _OPEN_S_MAX: Final = 30.0
 _READ_BYTES: Final = 1 << 16
@@ -67,35 +73,33 @@ class StreamingServer:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            with suppress(OSError, asyncio.IncompleteReadError, TimeoutError):
+            with suppress(OSError, EOFError, MalformedMessage):
                 async with asyncio.timeout(_HEAD_S_MAX):
-                    head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-                await self._upgrade(head, reader, writer)
+                    path, headers = await read_request_head(reader)
+                await self._upgrade(path, headers, reader, writer)
         finally:
             writer.close()
 
     async def _upgrade(
-        self, head: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self,
+        path: str,
+        headers: Headers,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
     ) -> None:
-        lines = head.lower().splitlines()[1:]
-        path = head.split()[1]
-        fields = [
-            (name, value.strip()) for name, _, value in (line.partition(":") for line in lines)
-        ]
-        if ("upgrade", "spdy/3.1") not in fields:
+        """Upgrade a connection to SPDY, and serve the request that was offered at `path`."""
+        lowercase = [(name.lower(), value.lower()) for name, value in headers]
+        if ("upgrade", "spdy/3.1") not in lowercase:
             # Clients then try SPDY instead of WebSocket.
-            rejection = "HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
-            writer.write(rejection.encode())
+            writer.write(encode_response_head(HTTPStatus.BAD_REQUEST, _NO_BODY))
             return
         request = self._pending.pop(path, None)
         if request is None:
-            writer.write(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n")
+            writer.write(encode_response_head(HTTPStatus.NOT_FOUND, _NO_BODY))
             return
         protocol = _PROTOCOLS[isinstance(request, pb.PortForwardRequest)]
-        response = ("HTTP/1.1 101 Switching Protocols", "connection: Upgrade", "upgrade: SPDY/3.1")
-        writer.write(
-            "\r\n".join((*response, f"x-stream-protocol-version: {protocol}\r\n\r\n")).encode()
-        )
+        upgrade = (*_UPGRADE, ("x-stream-protocol-version", protocol))
+        writer.write(encode_response_head(HTTPStatus.SWITCHING_PROTOCOLS, upgrade))
         connection = SpdyConnection(reader, writer)
         if isinstance(request, pb.PortForwardRequest):
             await _serve_port_forward(self._runtime, request, connection)

@@ -1,8 +1,7 @@
-"""A small HTTP server for a few short requests.
+"""A small HTTP server for health checks, metrics and the API of an etcd cluster's manager.
 
-httptools parses them: it is a dependency already, and takes 0.2 MB of memory. uvicorn takes 4 MB,
-a tenth of what a manager may have, and the standard library's server needs a thread for each
-request.
+httptools parses the requests: it is a dependency already, and takes 0.2 MB of memory. uvicorn takes
+4 MB, a tenth of a manager's budget, and the standard library's server needs a thread per request.
 """
 
 from __future__ import annotations
@@ -21,30 +20,26 @@ import msgspec
 import structlog
 
 from decube.kit.errors import DecubeError, Internal, Unavailable, mapping_of
+from decube.kit.http.messages import MalformedMessage, encode_response_head
 
-CONNECTIONS_MAX: Final = 100
-REQUEST_BYTES_MAX: Final = 64 << 10
-# For the whole request, and for the time between two.
-REQUEST_S_MAX: Final = 60.0
-_PIECE_BYTES: Final = 16 << 10
+_READ_BYTES: Final = 16 << 10
 _JSON: Final = "application/json"
-_encode: Final = msgspec.json.Encoder(enc_hook=str).encode
-_log = structlog.get_logger("decube.cluster")
+_encode_json: Final = msgspec.json.Encoder(enc_hook=str).encode
+_log = structlog.get_logger("decube.http")
 
 
 class Request(NamedTuple):
-    """A request."""
+    """A request with its complete body."""
 
     method: str
     path: str
     query: Mapping[str, str]
     body: bytes
-    # Whether the connection stays open after the response.
-    keeps_alive: bool = False
+    keep_alive: bool = False
 
 
 class Response(NamedTuple):
-    """A response."""
+    """A response with its complete body."""
 
     status: int = HTTPStatus.OK
     body: bytes = b""
@@ -52,115 +47,128 @@ class Response(NamedTuple):
     headers: tuple[tuple[str, str], ...] = ()
 
 
-# A generator yields lines of JSON, while a long operation runs.
+class ServerLimits(NamedTuple):
+    """The limits of one listener. `read_timeout_s` covers a request and the idle time before it."""
+
+    request_bytes_max: int
+    read_timeout_s: float
+    connections_max: float
+    keep_alive: bool
+
+
+API_LIMITS: Final = ServerLimits(64 << 10, 60.0, 100, keep_alive=True)
+HEALTH_CHECK_LIMITS: Final = ServerLimits(16 << 10, 5.0, math.inf, keep_alive=False)
+"""Without a connection limit, so that idle clients cannot make a node look unhealthy."""
+
 JsonLines = AsyncGenerator[bytes, None]
+"""A streamed response: one JSON document per line, while a long operation runs."""
 Handler = Callable[[Request], Awaitable[Response | JsonLines]]
 
 
 def json_response(value: object, status: int = HTTPStatus.OK) -> Response:
-    """Return a value as JSON."""
-    return Response(status, _encode(value) + b"\n")
+    """Return a response with a JSON body."""
+    return Response(status, _encode_json(value) + b"\n")
 
 
 def error_response(error: DecubeError) -> Response:
-    """Return an error as all APIs of DeCube do."""
-    reply = json_response({"error": error_fields(error)}, mapping_of(error).http_status)
+    """Return an error in the JSON format that all of DeCube's APIs use."""
+    response = json_response({"error": error_fields(error)}, mapping_of(error).http_status)
     if isinstance(error, Unavailable):
-        return reply._replace(headers=(("Retry-After", str(math.ceil(error.retry_after_s))),))
-    return reply
+        return response._replace(headers=(("Retry-After", str(math.ceil(error.retry_after_s))),))
+    return response
 
 
 def error_fields(error: DecubeError) -> Mapping[str, object]:
-    """Describe an error."""
+    """Return the `code`, `message` and `details` of an error."""
     return {"code": error.code, "message": error.message, "details": error.details}
 
 
 class HttpServer:
-    """Answers the requests of all connections to one listener."""
+    """Serves the connections of one listener. Pass `serve` to `asyncio.start_server`."""
 
-    def __init__(self, handler: Handler) -> None:
+    def __init__(self, handler: Handler, limits: ServerLimits = API_LIMITS) -> None:
         self._handler = handler
-        self._open: set[asyncio.Task[None] | None] = set()
+        self._limits = limits
+        self._tasks: set[asyncio.Task[None] | None] = set()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer the requests of a connection, one after the other."""
+        """Handle the requests of a connection in order, then close it."""
         task = asyncio.current_task()
-        self._open.add(task)
+        self._tasks.add(task)
         try:
-            if len(self._open) <= CONNECTIONS_MAX:
-                await self._answer_all(reader, writer)
-        except (OSError, TimeoutError):
+            if len(self._tasks) <= self._limits.connections_max:
+                await self._serve_requests(reader, writer)
+        except OSError:  # also a timeout
             return
         finally:
-            self._open.discard(task)
+            self._tasks.discard(task)
             writer.close()
 
     def close(self) -> None:
-        """End all connections, also those that wait for a request."""
-        for task in self._open:
+        """Close all connections, including idle ones."""
+        for task in self._tasks:
             if task is not None:
                 task.cancel()
 
-    async def _answer_all(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        requests = _Requests()
-        while True:
+    async def _serve_requests(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        parser = _RequestParser(self._limits.request_bytes_max)
+        keep_alive = True
+        while keep_alive:
             try:
-                async with asyncio.timeout(REQUEST_S_MAX):
-                    request = await requests.next(reader)
-            except _Malformed as error:
-                refusal = {"error": {"code": "invalid", "message": str(error), "details": {}}}
-                await _write(writer, json_response(refusal, HTTPStatus.BAD_REQUEST), keep=False)
+                async with asyncio.timeout(self._limits.read_timeout_s):
+                    request = await parser.read(reader)
+            except MalformedMessage as error:
+                body = {"error": {"code": "invalid", "message": str(error), "details": {}}}
+                await _write(writer, json_response(body, HTTPStatus.BAD_REQUEST), keep_alive=False)
                 return
             if request is None:
                 return
-            reply = await self._answer(request)
-            if not isinstance(reply, Response):
-                await _write_lines(writer, reply)
+            response = await self._handle(request)
+            if not isinstance(response, Response):
+                await _write_lines(writer, response)
                 return
-            await _write(writer, reply, keep=request.keeps_alive, has_body=request.method != "HEAD")
-            if not request.keeps_alive:
-                return
+            keep_alive = request.keep_alive and self._limits.keep_alive
+            await _write(writer, response, keep_alive=keep_alive, has_body=request.method != "HEAD")
 
-    async def _answer(self, request: Request) -> Response | JsonLines:
+    async def _handle(self, request: Request) -> Response | JsonLines:
         try:
             return await self._handler(request)
         except DecubeError as error:
             return error_response(error)
         except Exception as error:  # noqa: BLE001 - the root of a request, which logs it
             _log.exception("a request failed", path=request.path)
-            return error_response(Internal(f"{error!r}: the manager's log has the cause"))
+            return error_response(Internal(f"{error!r}: the server's log has the cause"))
 
 
-class _Malformed(Exception):
-    """This is not a request that the server accepts."""
+class _RequestParser:
+    """Parses the requests of one connection. httptools calls the `on_*` methods."""
 
-
-class _Requests:
-    """The requests of one connection: the callbacks of httptools."""
-
-    def __init__(self) -> None:
+    def __init__(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
         self._parser = httptools.HttpRequestParser(self)
         self._complete: deque[Request] = deque()
         self._target = b""
         self._body = b""
         self._size = 0
 
-    async def next(self, reader: asyncio.StreamReader) -> Request | None:
-        """Return the next request, None at the end. Raises `_Malformed`."""
+    async def read(self, reader: asyncio.StreamReader) -> Request | None:
+        """Return the next request, or None at EOF. Raises `MalformedMessage`."""
         while not self._complete:
-            piece = await reader.read(_PIECE_BYTES)
-            if not piece:
+            chunk = await reader.read(_READ_BYTES)
+            if not chunk:
                 return None
-            self._size += len(piece)
-            if self._size > REQUEST_BYTES_MAX:
-                raise _Malformed(f"a request has {REQUEST_BYTES_MAX} bytes at most")
+            self._size += len(chunk)
+            if self._size > self._bytes_max:
+                raise MalformedMessage(f"a request has {self._bytes_max} bytes at most")
             try:
-                self._parser.feed_data(piece)
+                self._parser.feed_data(chunk)
             except httptools.HttpParserUpgrade:
-                # Such as of curl --http2: the request is answered with HTTP/1.1.
+                # Ignore upgrades, as from `curl --http2`, and respond with HTTP/1.1.
                 continue
             except httptools.HttpParserError as error:
-                raise _Malformed(f"this is not a request of HTTP: {error}") from error
+                raise MalformedMessage(f"this is not an HTTP request: {error}") from error
         return self._complete.popleft()
 
     def on_message_begin(self) -> None:
@@ -174,42 +182,37 @@ class _Requests:
 
     def on_message_complete(self) -> None:
         self._size = 0
-        parts = urlsplit(self._target.decode("latin-1"))
+        url = urlsplit(self._target.decode("latin-1"))
         self._complete.append(
             Request(
                 method=self._parser.get_method().decode("ascii"),
-                path=parts.path.rstrip("/") or "/",
-                query=dict(parse_qsl(parts.query, keep_blank_values=True)),
+                path=url.path.rstrip("/") or "/",
+                query=dict(parse_qsl(url.query, keep_blank_values=True)),
                 body=self._body,
-                keeps_alive=self._parser.should_keep_alive() and not self._parser.should_upgrade(),
+                keep_alive=self._parser.should_keep_alive() and not self._parser.should_upgrade(),
             )
         )
 
 
 async def _write(
-    writer: asyncio.StreamWriter, reply: Response, *, keep: bool, has_body: bool = True
+    writer: asyncio.StreamWriter, response: Response, *, keep_alive: bool, has_body: bool = True
 ) -> None:
-    lines = [
-        _status_line(reply.status),
-        f"Content-Type: {reply.media_type}",
-        f"Content-Length: {len(reply.body)}",
-        f"Connection: {'keep-alive' if keep else 'close'}",
-        *(f"{name}: {value}" for name, value in reply.headers),
-    ]
-    head = "\r\n".join(lines).encode("latin-1") + b"\r\n\r\n"
-    writer.write(head + reply.body if has_body else head)
+    headers = (
+        ("Content-Type", response.media_type),
+        ("Content-Length", str(len(response.body))),
+        ("Connection", "keep-alive" if keep_alive else "close"),
+        *response.headers,
+    )
+    head = encode_response_head(response.status, headers)
+    writer.write(head + response.body if has_body else head)
     await writer.drain()
 
 
 async def _write_lines(writer: asyncio.StreamWriter, lines: JsonLines) -> None:
-    """Write lines until they end, and close the connection."""
-    head = f"{_status_line(HTTPStatus.OK)}\r\nContent-Type: application/jsonl\r\n"
-    writer.write(head.encode() + b"Connection: close\r\n\r\n")
+    """Stream JSON lines. Closing the connection ends the body."""
+    headers = (("Content-Type", "application/jsonl"), ("Connection", "close"))
+    writer.write(encode_response_head(HTTPStatus.OK, headers))
     async with contextlib.aclosing(lines):
         async for line in lines:
             writer.write(line + b"\n")
             await writer.drain()
-
-
-def _status_line(status: int) -> str:
-    return f"HTTP/1.1 {status} {HTTPStatus(status).phrase}"

@@ -1,24 +1,51 @@
-"""HTTP requests that follow no redirects, so that credentials reach only the server that is meant.
+"""Blocking requests to third parties, such as identity providers, S3 and cloud APIs.
 
-`HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` are respected.
+They respect `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. They never follow redirects, so credentials
+reach only the intended server.
 """
 
 from __future__ import annotations
 
+from contextlib import contextmanager
+from http.client import HTTPException
+from typing import TYPE_CHECKING
 from urllib import request
+from urllib.error import URLError
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Iterator, Mapping
+    from http.client import HTTPResponse
 
 
-def direct_opener(*schemes: request.BaseHandler) -> request.OpenerDirector:
-    """Return the standard handlers without the one for redirects, for URLs of some schemes.
+@contextmanager
+def open_url(  # noqa: PLR0913 - the parts of a request
+    url: str,
+    *,
+    timeout_s: float,
+    method: str | None = None,
+    headers: Mapping[str, str] | None = None,
+    body: bytes | None = None,
+    tls: ssl.SSLContext | None = None,
+) -> Iterator[HTTPResponse]:
+    """Send a request, and yield the response whatever its status. With `tls`, HTTPS is required.
 
-    Schemes are `HTTPSHandler` and `HTTPHandler`; both by default.
+    `timeout_s` applies to each socket operation. Raises `OSError`, also while the body is read, and
+    `ValueError` for an invalid URL or header.
     """
     opener = request.OpenerDirector()
-    for handler in (
-        request.ProxyHandler(),
-        *(schemes or (request.HTTPHandler(), request.HTTPSHandler())),
-        request.HTTPDefaultErrorHandler(),
-        request.HTTPErrorProcessor(),
-    ):
-        opener.add_handler(handler)
-    return opener
+    opener.add_handler(request.ProxyHandler())
+    opener.add_handler(request.HTTPSHandler(context=tls))
+    opener.add_handler(request.UnknownHandler())
+    if tls is None:
+        opener.add_handler(request.HTTPHandler())
+    message = request.Request(url, body, dict(headers or {}), method=method)  # noqa: S310 - no file:
+    try:
+        with opener.open(message, timeout=timeout_s) as response:
+            yield response
+    except URLError as error:
+        raise (
+            error.reason if isinstance(error.reason, OSError) else OSError(error.reason)
+        ) from None
+    except HTTPException as error:
+        raise ConnectionError(f"the response is not valid HTTP: {error}") from error

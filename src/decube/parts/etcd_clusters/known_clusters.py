@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 from decube.kit.errors import DecubeError, Unavailable, system_reason
-from decube.kit.http.urls import direct_opener
+from decube.kit.http.messages import is_success
+from decube.kit.http.urls import open_url
 from decube.kit.network_threads import in_network_thread
 from decube.parts.etcd_clusters.types import ClusterStatus, KnownCluster
 
@@ -104,9 +105,10 @@ class KnownClusters:
 def _read(address: str) -> ClusterStatus:
     """Ask a manager at its `apiAddr`, which has no TLS. Raises `Unavailable`."""
     try:
-        with direct_opener().open(f"http://{address}/cluster", timeout=ANSWER_S_MAX) as answer:
-            return msgspec.json.decode(answer.read(_BYTES_MAX), type=ClusterStatus)
+        with open_url(f"http://{address}/cluster", timeout_s=ANSWER_S_MAX) as response:
+            if not is_success(response.status):
+                raise Unavailable(f"its manager does not answer: {response.reason}")
+            return msgspec.json.decode(response.read(_BYTES_MAX), type=ClusterStatus)
     except (OSError, ValueError) as error:
-        reason = getattr(error, "reason", error)
-        text = system_reason(reason) if isinstance(reason, OSError) else str(reason)
+        text = system_reason(error) if isinstance(error, OSError) else str(error)
         raise Unavailable(f"its manager does not answer: {text}") from error

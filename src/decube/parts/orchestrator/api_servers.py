@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.failover import ServerAddress
+from decube.client.destination import ServerAddress
 from decube.kit.errors import DecubeError, NotFound
 from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, Txn
 

@@ -10,11 +10,8 @@ from __future__ import annotations
 import asyncio
 import base64
 import ssl
-from http.client import HTTPException
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
-from urllib import request
-from urllib.error import HTTPError, URLError
 from urllib.parse import quote_plus, urlencode, urlsplit
 
 import msgspec
@@ -22,9 +19,11 @@ import msgspec
 from decube.access.authentication.issuers.source import (
     discovery_address,
     is_on_own_host,
-    opener_for,
+    tls_context_for,
 )
 from decube.kit.errors import Unauthenticated, Unavailable, system_reason
+from decube.kit.http.messages import is_success
+from decube.kit.http.urls import open_url
 from decube.kit.network_threads import in_network_thread
 from decube.kit.text_files import read_text
 
@@ -153,21 +152,20 @@ class Provider:
                 raise self._silent("it takes too long") from error
 
     def _request(self, url: str, headers: Mapping[str, str], form: bytes | None) -> bytes:
-        opener = opener_for(self.issuer)
-        wanted = request.Request(url, form, dict(headers))  # noqa: S310 - only https
+        tls = tls_context_for(self.issuer)
         try:
-            with opener.open(wanted, timeout=REQUEST_S_MAX) as answer:
-                return bytes(answer.read(_BYTES_MAX))
-        except HTTPError as error:
-            with error:
-                if form is not None and error.code in _REFUSALS:
-                    raise self._refused(error.read(_BYTES_MAX)) from error
-                raise self._silent(f"it answers {error.code}") from error
-        except (OSError, HTTPException, ValueError) as error:
-            reason = error.reason if isinstance(error, URLError) else error
-            if isinstance(reason, OSError) and not isinstance(reason, ssl.SSLError):
-                reason = system_reason(reason)
-            raise self._silent(str(reason)) from error
+            with open_url(
+                url, headers=headers, body=form, tls=tls, timeout_s=REQUEST_S_MAX
+            ) as response:
+                if is_success(response.status):
+                    return response.read(_BYTES_MAX)
+                if form is not None and response.status in _REFUSALS:
+                    raise self._refused(response.read(_BYTES_MAX))
+                raise self._silent(f"it answers {response.status}")
+        except (ssl.SSLError, ValueError) as error:
+            raise self._silent(str(error)) from error
+        except OSError as error:
+            raise self._silent(system_reason(error)) from error
 
     def _silent(self, reason: str) -> Unavailable:
         return Unavailable(

@@ -10,18 +10,16 @@ import asyncio
 import re
 import ssl
 import time
-from http.client import HTTPException
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
-from urllib import request
-from urllib.error import HTTPError, URLError
 from urllib.parse import urlsplit
 
 import msgspec
 
 from decube.access.authentication.issuers.faults import url_fault
 from decube.kit.errors import Unavailable, system_reason
-from decube.kit.http.urls import direct_opener
+from decube.kit.http.messages import is_success
+from decube.kit.http.urls import open_url
 from decube.kit.network_threads import in_network_thread
 from decube.kit.text_files import decode
 
@@ -75,10 +73,9 @@ def _read_file(path: Path) -> bytes:
         raise Unavailable(f"cannot read {path}: {reason}") from error
 
 
-def opener_for(issuer: Issuer) -> request.OpenerDirector:
-    """Return what makes requests to an issuer, whose certificate can have its own authority."""
-    context = ssl.create_default_context(cadata=issuer.certificate_authority or None)
-    return direct_opener(request.HTTPSHandler(context=context))
+def tls_context_for(issuer: Issuer) -> ssl.SSLContext:
+    """Return the TLS context for an issuer, which can have its own CA."""
+    return ssl.create_default_context(cadata=issuer.certificate_authority or None)
 
 
 def discovery_address(issuer: Issuer) -> str:
@@ -93,12 +90,12 @@ def is_on_own_host(issuer: Issuer, url: str) -> bool:
 
 
 def _download(issuer: Issuer) -> KeyDocument:
-    opener = opener_for(issuer)
+    tls = tls_context_for(issuer)
     if issuer.keys_url:
-        return _get(opener, issuer.keys_url)
+        return _get(tls, issuer.keys_url)
     place = discovery_address(issuer)
     try:
-        found = msgspec.json.decode(_get(opener, place).content, type=_Discovery)
+        found = msgspec.json.decode(_get(tls, place).content, type=_Discovery)
     except msgspec.DecodeError as error:
         raise Unavailable(f"{place} is not a discovery document: {error}") from error
     if found.issuer != issuer.url:
@@ -108,22 +105,20 @@ def _download(issuer: Issuer) -> KeyDocument:
             f"{place} names keys on another host: if {found.jwks_uri!a} is right, set it as"
             " keysURL of the issuer"
         )
-    return _get(opener, found.jwks_uri)
+    return _get(tls, found.jwks_uri)
 
 
-def _get(opener: request.OpenerDirector, url: str) -> KeyDocument:
+def _get(tls: ssl.SSLContext, url: str) -> KeyDocument:
     """Read a URL, with limits for the time and the size."""
     deadline_s = time.monotonic() + REQUEST_S_MAX
-    asked = request.Request(url, headers={"Accept": "application/json"})  # noqa: S310 - only https
+    headers = {"Accept": "application/json"}
     try:
-        with opener.open(asked, timeout=REQUEST_S_MAX) as answer:
-            return KeyDocument(_body(answer, deadline_s), _fresh_s(answer))
-    except HTTPError as error:
-        with error:
-            raise Unavailable(f"{url} answers {error.code}") from error
-    except (OSError, HTTPException, ValueError) as error:
-        reason = error.reason if isinstance(error, URLError) else error
-        raise Unavailable(f"cannot read {url}: {reason}") from error
+        with open_url(url, headers=headers, tls=tls, timeout_s=REQUEST_S_MAX) as response:
+            if not is_success(response.status):
+                raise Unavailable(f"{url} answers {response.status}")
+            return KeyDocument(_body(response, deadline_s), _fresh_s(response))
+    except (OSError, ValueError) as error:
+        raise Unavailable(f"cannot read {url}: {error}") from error
 
 
 def _fresh_s(answer: HTTPResponse) -> float:

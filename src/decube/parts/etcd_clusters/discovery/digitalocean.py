@@ -5,10 +5,7 @@ Requests to its API are few and simple, so they use the standard library.
 
 from __future__ import annotations
 
-from http.client import HTTPException
 from typing import TYPE_CHECKING, Final
-from urllib import request
-from urllib.error import HTTPError, URLError
 from urllib.parse import urlencode
 
 import msgspec
@@ -17,12 +14,14 @@ import structlog
 from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, Unavailable
-from decube.kit.http.urls import direct_opener
+from decube.kit.http.messages import is_success
+from decube.kit.http.urls import open_url
 from decube.kit.network_threads import in_network_thread
 from decube.parts.etcd_clusters.discovery.settings import check_url
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
+    from http.client import HTTPResponse
 
     from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
@@ -134,28 +133,27 @@ class TaggedDroplets:
 
     def _page(self, tag: str, number: int) -> _Page:
         query = urlencode({"tag_name": tag, "page": number, "per_page": _PAGE_SIZE})
-        asked = request.Request(  # noqa: S310 - an endpoint that the user has set
-            f"{self._url}/v2/droplets?{query}", headers={"Authorization": f"Bearer {self._token}"}
+        url, headers = (
+            f"{self._url}/v2/droplets?{query}",
+            {"Authorization": f"Bearer {self._token}"},
         )
         try:
-            with direct_opener().open(asked, timeout=_IDLE_S_MAX) as answer:
-                return msgspec.json.decode(answer.read(_ANSWER_BYTES_MAX), type=_Page)
-        except HTTPError as error:
-            with error:
-                raise self._refusal(error) from error
-        except (OSError, HTTPException, msgspec.DecodeError) as error:
-            reason = error.reason if isinstance(error, URLError) else error
-            raise Unavailable(f"cannot list droplets at {self._url}: {reason}") from error
+            with open_url(url, headers=headers, timeout_s=_IDLE_S_MAX) as response:
+                if not is_success(response.status):
+                    raise self._error_from(response)
+                return msgspec.json.decode(response.read(_ANSWER_BYTES_MAX), type=_Page)
+        except (OSError, msgspec.DecodeError) as error:
+            raise Unavailable(f"cannot list droplets at {self._url}: {error}") from error
 
-    def _refusal(self, error: HTTPError) -> Invalid | Unavailable:
-        if error.code == _UNAUTHORIZED:
+    def _error_from(self, response: HTTPResponse) -> Invalid | Unavailable:
+        if response.status == _UNAUTHORIZED:
             return Invalid("DigitalOcean refuses the access token", field="discovery.token")
-        if error.code == _LIMITED:
-            seconds = error.headers.get("retry-after", "")
+        if response.status == _LIMITED:
+            seconds = response.headers.get("retry-after", "")
             pause_s = float(seconds) if seconds.isdecimal() else _PAUSE_S
             self._limited_until_s = self._clock.monotonic_s() + pause_s
             return _limited(pause_s)
-        return Unavailable(f"DigitalOcean answers {error.code} {error.reason}")
+        return Unavailable(f"DigitalOcean answers {response.status} {response.reason}")
 
 
 def _limited(pause_s: float) -> Unavailable:

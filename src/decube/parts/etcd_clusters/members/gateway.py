@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from decube.kit.errors import Conflict, Invalid, NotFound, Unauthenticated, Unavailable
+from decube.kit.http.connections import new_connection
 from decube.parts.etcd_clusters.members.messages import Refusal
 
 if TYPE_CHECKING:
@@ -85,12 +86,10 @@ class Gateway:
         parts = urlsplit(target.url)
         if parts.hostname is None:
             raise Invalid(f'"{target.url}" is not the URL of an etcd member')
+        tls = None
         if parts.scheme == "https":
-            context = self._tls.context() if self._tls else ssl.create_default_context()
-            return http.client.HTTPSConnection(
-                parts.hostname, parts.port, timeout=target.timeout_s, context=context
-            )
-        return http.client.HTTPConnection(parts.hostname, parts.port, timeout=target.timeout_s)
+            tls = self._tls.context() if self._tls else ssl.create_default_context()
+        return new_connection(parts.hostname, parts.port, timeout_s=target.timeout_s, tls=tls)
 
 
 def send(

@@ -14,11 +14,11 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
-import httptools
 from aiodns import DNSResolver
 from aiodns.error import DNSError
 
 from decube.kit.errors import Denied, Unavailable, system_reason
+from decube.kit.http.messages import MalformedMessage, encode_request_head, read_response_head
 from decube.kit.refused_addresses import read_address, refusal_of
 from decube.kit.version import product_version
 from decube.model.names import shown
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     Connect = Callable[..., Awaitable[Streams]]
 
 TIMEOUT_S: Final = 15.0
-_RESPONSE_BYTES_MAX: Final = 64 * 1024
+_INTERIM: Final = (100, 102, 103)
 _SUCCESS: Final = range(200, 300)
 _REDIRECTS: Final = range(300, 400)
 _REFUSALS: Final = range(400, 500)
@@ -119,21 +119,6 @@ class Poster:
         raise failure
 
 
-class _Response:
-    """Receives the status from the parser."""
-
-    def __init__(self) -> None:
-        self.is_read = False
-        self.location = ""
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        if name.lower() == b"location":
-            self.location = value.decode("latin-1")
-
-    def on_headers_complete(self) -> None:
-        self.is_read = True
-
-
 def _request(target: Target, headers: Mapping[str, str], body: bytes) -> bytes:
     lines = {
         "Host": target.authority,
@@ -143,26 +128,20 @@ def _request(target: Target, headers: Mapping[str, str], body: bytes) -> bytes:
         "Connection": "close",
         **headers,
     }
-    head = "".join(f"{name}: {value}\r\n" for name, value in lines.items())
-    return f"POST {target.path} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body
+    return encode_request_head("POST", target.path, lines.items()) + body
 
 
 async def _read_response(reader: asyncio.StreamReader) -> tuple[int, str]:
-    """Return status and location. The body of the response does not matter."""
-    response, size = _Response(), 0
-    parser = httptools.HttpResponseParser(response)
-    while not response.is_read:
-        piece = await reader.read(_RESPONSE_BYTES_MAX)
-        size += len(piece)
-        if not piece or size > _RESPONSE_BYTES_MAX:
-            raise Unavailable(
-                "the response ended early" if not piece else "the response is too long"
-            )
-        try:
-            parser.feed_data(piece)
-        except httptools.HttpParserError as error:
-            raise Unavailable("the response is not HTTP") from error
-    return parser.get_status_code(), response.location
+    """Return the status code and `Location`. The body of the response is ignored."""
+    try:
+        status, headers = await read_response_head(reader)
+        while status in _INTERIM:
+            status, headers = await read_response_head(reader)
+    except EOFError as error:
+        raise Unavailable("the response ended early") from error
+    except MalformedMessage as error:
+        raise Unavailable(str(error)) from error
+    return status, {name.lower(): value for name, value in headers}.get("location", "")
 
 
 def _check(target: Target, response: tuple[int, str]) -> None:

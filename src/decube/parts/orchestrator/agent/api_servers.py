@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.failover import FailoverList, ServerAddress
+from decube.client.destination import FailoverList, ServerAddress
 from decube.kit.durable_files import replace_file
 from decube.kit.errors import system_reason
 
@@ -36,7 +36,7 @@ class Servers:
         self._file = file
         self._changed = asyncio.Event()
         self.places = FailoverList((self._joined, *_read(file)))
-        self.access = access._replace(destination=to._replace(places=self.places))
+        self.access = access._replace(destination=to._replace(failover=self.places))
 
     async def follow(self, objects: ServiceInformers) -> None:
         """Take over changes until cancelled."""

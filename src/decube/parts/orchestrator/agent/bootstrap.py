@@ -17,6 +17,7 @@ from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig, read_client_certificate, read_cluster
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.client.rest import RestClient
+from decube.client.tls import insecure_tls_context
 from decube.kit.addresses import Address
 from decube.kit.certificate_authority import Issued, key_pem
 from decube.kit.certificates import facts_of, fingerprint_of, read_certificates, read_private_key
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from datetime import datetime
     from pathlib import Path
 
-    from decube.client.rest import Destination
+    from decube.client.destination import Destination
 
 _AUTHORITY: Final = "/decube/v1/authority"
 _CERTIFICATES: Final = "/decube/v1/node-certificates"
@@ -107,9 +108,7 @@ async def renew(access: ClientConfig, name: str, file: Path) -> None:
 
 async def _fetch_authority(to: Destination, digest: str) -> bytes:
     # The token says which certificate to trust, so this first answer may come from anybody.
-    anybody = ssl.create_default_context()
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
-    first = HttpClient(to._replace(context=anybody))
+    first = HttpClient(to._replace(context=insecure_tls_context()))
     answer = await first.send(Request("GET", _AUTHORITY), token="", timeout_s=_TIMEOUT_S)
     first.close()
     authority = answer.body

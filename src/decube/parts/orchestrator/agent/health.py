@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -18,14 +19,13 @@ from decube.client.http_client import HttpClient, Request
 from decube.client.rest import RestClient
 from decube.kit.durations import parse_duration
 from decube.kit.errors import DecubeError
+from decube.kit.http import server as http_server
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from decube.kit.clock import Clock
 
-_HEAD_S_MAX: Final = 5.0
-_HEAD_BYTES_MAX: Final = 16 * 1024
 _TIMEOUT_S: Final = 5.0
 _INTERVAL_S: Final = 10.0
 _HEARTBEAT: Final = "/api/v1/nodes/heartbeat"
@@ -59,38 +59,34 @@ async def serve_health(
 ) -> None:
     """Answer until cancelled. Without the port, the agent works all the same."""
 
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with suppress(OSError, TimeoutError, asyncio.IncompleteReadError, ValueError):
-            async with asyncio.timeout(_HEAD_S_MAX):
-                head = await reader.readuntil(b"\r\n\r\n")
-                writer.write(answer_to(head, status, metrics))
-                await writer.drain()
-        writer.close()
+    async def handle(request: http_server.Request) -> http_server.Response:
+        return _respond(request, status, metrics)
 
+    http = http_server.HttpServer(handle, http_server.HEALTH_CHECK_LIMITS)
     try:
-        server = await asyncio.start_server(serve, *address, limit=_HEAD_BYTES_MAX)
+        listener = await asyncio.start_server(http.serve, *address)
     except OSError as error:
         _log.warning("the health port cannot be opened", port=address[1], reason=error.strerror)
         return
-    async with server:
-        await server.serve_forever()
+    async with listener:
+        await listener.serve_forever()
 
 
-def answer_to(head: bytes, status: dict[str, Any], metrics: Callable[[], str]) -> bytes:
-    """Return the response to a request."""
-    method, target = (*head.split(b"\r\n", 1)[0].split(b" "), b"", b"")[:2]
-    pages = {b"/healthz": {"status": "ok"}, b"/status": status, b"/metrics": metrics()}
-    line, body = "200 OK", pages.get(target.partition(b"?")[0])
+def _respond(
+    request: http_server.Request, status: dict[str, Any], metrics: Callable[[], str]
+) -> http_server.Response:
+    """Return the response to a request on the health port."""
+    body = {"/healthz": {"status": "ok"}, "/status": status, "/metrics": metrics()}.get(
+        request.path
+    )
+    code = HTTPStatus.OK
     if body is None:
-        line, body = "404 Not Found", {"error": "not found"}
-    elif method not in (b"GET", b"HEAD"):
-        line, body = "405 Method Not Allowed", {"error": "only GET is possible"}
-    media_type, content = "application/json", msgspec.json.encode(body)
+        code, body = HTTPStatus.NOT_FOUND, {"error": "not found"}
+    elif request.method not in ("GET", "HEAD"):
+        code, body = HTTPStatus.METHOD_NOT_ALLOWED, {"error": "only GET is possible"}
     if isinstance(body, str):
-        media_type, content = "text/plain; version=0.0.4", body.encode()
-    fields = f"content-type: {media_type}\r\ncontent-length: {len(content)}\r\n"
-    text = f"HTTP/1.1 {line}\r\n{fields}connection: close\r\n\r\n".encode()
-    return text if method == b"HEAD" else text + content
+        return http_server.Response(code, body.encode(), "text/plain; version=0.0.4")
+    return http_server.Response(code, msgspec.json.encode(body))
 
 
 async def send_heartbeats(

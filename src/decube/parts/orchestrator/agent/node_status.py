@@ -33,9 +33,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import datetime
 
+    from decube.client.destination import Destination
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
-    from decube.client.rest import Destination
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import Events

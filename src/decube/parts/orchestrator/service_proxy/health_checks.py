@@ -7,19 +7,17 @@ there: those with a ready endpoint. The others answer 503.
 from __future__ import annotations
 
 import asyncio
-from contextlib import closing, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from http import HTTPStatus
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from decube.kit.errors import system_reason
+from decube.kit.http.server import HEALTH_CHECK_LIMITS, HttpServer, Request, Response
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.service_proxy.wanted import Wanted
-
-_REQUEST_S_MAX: Final = 5.0
-_HEAD_BYTES_MAX: Final = 16 * 1024
 
 
 class HealthChecks:
@@ -40,10 +38,9 @@ class HealthChecks:
         for port in ports - self._servers.keys():
             try:
                 self._servers[port] = await asyncio.start_server(
-                    partial(self._serve, port),
+                    HttpServer(partial(self._respond, port), HEALTH_CHECK_LIMITS).serve,
                     "0.0.0.0",  # noqa: S104 - balancers are other machines
                     port,
-                    limit=_HEAD_BYTES_MAX,
                 )
             except OSError as error:
                 self.failures[port] = f"cannot open the health port {port}: {system_reason(error)}"
@@ -53,16 +50,7 @@ class HealthChecks:
         while self._servers:
             self._servers.popitem()[1].close()
 
-    async def _serve(
-        self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
-        with closing(writer), suppress(OSError, EOFError, asyncio.LimitOverrunError):
-            async with asyncio.timeout(_REQUEST_S_MAX):
-                await reader.readuntil(b"\r\n\r\n")
-                writer.write(self._answer(port))
-                await writer.drain()
-
-    def _answer(self, port: int) -> bytes:
+    async def _respond(self, port: int, _: Request) -> Response:
         ports = self._wanted.health_ports
         key = next((key for key, one in ports.items() if one == port), ("", ""))
         count = self._wanted.ready_here(key)
@@ -70,9 +58,5 @@ class HealthChecks:
         body = msgspec.json.encode(
             {"service": service, "localEndpoints": count, "serviceProxyHealthy": True}
         )
-        head = (
-            f"HTTP/1.1 {'200 OK' if count else '503 Service Unavailable'}\r\n"
-            f"content-type: application/json\r\ncontent-length: {len(body)}\r\n"
-            f"x-load-balancing-endpoint-weight: {count}\r\nconnection: close\r\n\r\n"
-        )
-        return head.encode() + body
+        status = HTTPStatus.OK if count else HTTPStatus.SERVICE_UNAVAILABLE
+        return Response(status, body, headers=(("x-load-balancing-endpoint-weight", str(count)),))

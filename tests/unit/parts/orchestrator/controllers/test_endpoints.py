@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from tests.support.controllers import world_of
 
-from decube.client.failover import ServerAddress
+from decube.client.destination import ServerAddress
 from decube.parts.orchestrator.controllers.endpoints.controller import ServiceEndpoints
 from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
 from decube.parts.orchestrator.controllers.endpoints.mirroring import EndpointMirrors

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from decube.client.destination import Destination
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig
-from decube.client.rest import Destination
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.name_servers import NameServer, read_name_servers
 from decube.parts.orchestrator.dns.running import ClusterDns

@@ -1,29 +1,38 @@
-"""Requests to the API of a Kubernetes cluster, with the credentials of a kubeconfig or a pod."""
+"""Requests to one namespace of a Kubernetes cluster, with a kubeconfig or a service account.
+
+lightkube only supplies the credentials, because it supports exec plugins and rotated tokens.
+"""
 
 from __future__ import annotations
 
 import json
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
+from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlencode, urlsplit
+from urllib.request import getproxies, proxy_bypass
 
 import httpx2
 from lightkube import KubeConfig
-from lightkube.config.client_adapter import AsyncClient, ConnectionParams
+from lightkube.config.client_adapter import user_auth, verify_cluster
 from lightkube.core.exceptions import ConfigError, LoadResourceError
 
-from decube.kit.errors import (
-    Conflict,
-    DecubeError,
-    Denied,
-    Invalid,
-    NotFound,
-    Unavailable,
-)
+from decube.client.destination import Destination
+from decube.client.http_client import Request
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import ClientConfig
+from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
-CALL_S_MAX: Final = 30.0
+    from lightkube.config.kubeconfig import SingleConfig
+    from lightkube.config.models import User
+
+    from decube.client.http_client import Response
+
+CALL_S_MAX: Final = 60.0
 STREAM_S_MAX: Final = 60.0
 """The time until a silent stream is opened again, because its connection may be dead."""
 _KINDS: Final[Mapping[int, type[DecubeError]]] = {
@@ -50,8 +59,7 @@ class Cluster:
             ).get(context or None)
             if found is None:
                 raise Unavailable(f"{kubeconfig} has no current context", hint="choose a --context")
-            timeout = httpx2.Timeout(CALL_S_MAX, read=STREAM_S_MAX)
-            self._client = AsyncClient(found, ConnectionParams(timeout=timeout))
+            self._client = KubernetesClient(_client_config(found), timeout_s=CALL_S_MAX)
         except (ConfigError, LoadResourceError, OSError, KeyError, ValueError) as error:
             raise Unavailable(
                 f"cannot use the credentials for Kubernetes: {error}",
@@ -61,7 +69,7 @@ class Cluster:
 
     async def close(self) -> None:
         """End all connections."""
-        await self._client.aclose()
+        self._client.close()
 
     def path(self, kind: str, name: str = "") -> str:
         """Return the path of an object or of all of a kind."""
@@ -72,40 +80,67 @@ class Cluster:
         self, method: str, path: str, body: object = None, **query: str
     ) -> dict[str, Any]:
         """Send a request, and return the object in the answer."""
-        kind = "merge-patch+json" if method == "PATCH" else "json"
-        content = None if body is None else json.dumps(body).encode()
-        headers = {"Content-Type": f"application/{kind}"}
+        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        content = b"" if body is None else json.dumps(body).encode()
+        request = Request(method, _with_query(path, query), content, media_type)
         try:
-            answer = await self._client.request(
-                method, path, content=content, params=query, headers=headers
-            )
-        except (httpx2.HTTPError, ConfigError, OSError) as error:
-            raise Unavailable(f"the cluster does not answer: {_words(error)}") from error
-        _check(answer.status_code, answer.content)
-        found: dict[str, Any] = answer.json()
-        return found
+            response = await self._client.send(request)
+        except (Unavailable, ConfigError, OSError) as error:
+            raise Unavailable(f"the cluster does not answer: {error}") from error
+        _raise_for_status(response)
+        decoded: dict[str, Any] = json.loads(response.body)
+        return decoded
 
     @asynccontextmanager
     async def stream(self, path: str, **query: str) -> AsyncIterator[AsyncIterator[bytes]]:
         """Open a stream of bytes, which can end at any time with `Unavailable`."""
+        request = Request("GET", _with_query(path, query))
         try:
-            async with self._client.stream("GET", path, params=query) as answer:
-                if answer.is_error:
-                    _check(answer.status_code, await answer.aread())
-                yield answer.aiter_bytes()
-        except (httpx2.HTTPError, ConfigError, OSError) as error:
-            raise Unavailable(f"a stream of the cluster has ended: {_words(error)}") from error
+            async with self._client.stream(request, STREAM_S_MAX) as (response, chunks):
+                if response.status < HTTPStatus.BAD_REQUEST:
+                    yield chunks
+        except (Unavailable, ConfigError, OSError) as error:
+            raise Unavailable(f"a stream of the cluster has ended: {error}") from error
+        _raise_for_status(response)
 
 
-def _check(status: int, content: bytes) -> None:
-    """Raise the error in an answer."""
-    if status >= httpx2.codes.BAD_REQUEST:
+def _client_config(context: SingleConfig) -> ClientConfig:
+    """Convert a kubeconfig context. `HTTPS_PROXY` and `NO_PROXY` apply, as for kubectl."""
+    url, user = urlsplit(context.cluster.server), context.user
+    if user is None or url.hostname is None:
+        raise ValueError("its context needs a user and the URL of a server")
+    is_secure = url.scheme == "https"
+    proxies = {} if proxy_bypass(url.netloc) or proxy_bypass(url.hostname) else getproxies()
+    proxy = proxies.get(url.scheme) or proxies.get("all", "")
+    destination = Destination(
+        address=context.cluster.server,
+        host=url.hostname,
+        port=url.port,
+        base=url.path.rstrip("/"),
+        context=verify_cluster(context.cluster, user, context.abs_file) if is_secure else None,
+        socket=None,
+        proxy=proxy if not proxy or "://" in proxy else f"http://{proxy}",
+    )
+    authorization = partial(_fetch_authorization, user) if user_auth(user) else None
+    return ClientConfig(destination, "", context.namespace, authorization)
+
+
+async def _fetch_authorization(user: User) -> str:
+    """Return a fresh `Authorization` header: read the token file, or run the exec plugin."""
+    auth = user_auth(user) or httpx2.Auth()
+    async with aclosing(auth.async_auth_flow(httpx2.Request("GET", "/"))) as flow:
+        return (await anext(flow)).headers.get("Authorization", "")
+
+
+def _with_query(path: str, query: Mapping[str, str]) -> str:
+    return f"{path}?{urlencode(query)}" if query else path
+
+
+def _raise_for_status(response: Response) -> None:
+    """Raise the error that a response reports."""
+    if response.status >= HTTPStatus.BAD_REQUEST:
         try:
-            message = str(json.loads(content)["message"])
+            message = str(json.loads(response.body)["message"])
         except (ValueError, KeyError, TypeError):
-            message = f"the cluster answered with status {status}"
-        raise _KINDS.get(status, Unavailable)(message)
-
-
-def _words(error: Exception) -> str:
-    return str(error) or type(error).__name__
+            message = f"the cluster answered with status {response.status}"
+        raise _KINDS.get(response.status, Unavailable)(message)

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, Prob
 from decube.parts.orchestrator.service_proxy.relays import Relays
 
 if TYPE_CHECKING:
-    from decube.client.failover import FailoverList
+    from decube.client.destination import FailoverList
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.node_state.problems import NodeProblems
 

@@ -173,7 +173,7 @@ class Policies:
         """Yield what the server sends, until the connection ends. Raises `DecubeError`."""
         http, token = HttpClient(self._access.destination), self._access.token
         try:
-            opened = http.stream(self._path, token=token, silence_s_max=_SILENCE_S_MAX)
+            opened = http.stream(self._path, token=token, idle_timeout_s=_SILENCE_S_MAX)
             async with opened as (answer, arriving):
                 if answer.status != _OK:
                     raise Unavailable(f"the server answers with {answer.status}")

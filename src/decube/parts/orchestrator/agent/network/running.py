@@ -31,7 +31,7 @@ from decube.parts.orchestrator.node_state.problems import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
-    from decube.client.failover import FailoverList
+    from decube.client.destination import FailoverList
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock

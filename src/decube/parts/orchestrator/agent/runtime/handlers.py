@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
+
+from decube.client.tls import insecure_tls_context
+from decube.kit.http.messages import MalformedMessage, encode_request_head, read_status
 
 if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
@@ -65,25 +67,20 @@ async def _connect(request: Object, target: Target) -> str:
 async def _get(request: Object, target: Target) -> str:
     """Send a GET, and judge by the status. Certificates are not checked, as on Kubernetes."""
     host = request.get("host") or target.address
-    port, context = _port(request["port"], target.container), None
-    if request.get("scheme", "HTTP").upper() == "HTTPS":
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    port = _port(request["port"], target.container)
+    context = insecure_tls_context() if request.get("scheme", "HTTP").upper() == "HTTPS" else None
     fields = {one["name"].lower(): one["value"] for one in request.get("httpHeaders", ())}
     fields = {"host": f"{host}:{port}", "user-agent": "kube-probe/1.37", "accept": "*/*", **fields}
     path = quote("/" + request.get("path", "").removeprefix("/"), safe="/?&=%:@+,;!$'()*~#[]")
-    lines = [f"GET {path} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
-    text = "\r\n".join((*lines, "connection: close", "", "")).encode("latin-1", "replace")
     reader, writer = await asyncio.open_connection(host, port, ssl=context, limit=_HEADER_BYTES_MAX)
     try:
-        writer.write(text)
-        first = (await reader.readline()).decode("latin-1").split(None, 2)
+        writer.write(encode_request_head("GET", path, (*fields.items(), ("connection", "close"))))
+        status = await read_status(reader)
+    except (EOFError, MalformedMessage):
+        return "the response is not HTTP"
     finally:
         writer.close()
-    if len(first) < 2 or not first[1].isdecimal():  # noqa: PLR2004 - version and status
-        return "the answer is not HTTP"
-    is_good = _OK <= int(first[1]) < _REDIRECTS_END
-    return "" if is_good else f"HTTP probe failed with statuscode: {first[1]}"
+    return "" if _OK <= status < _REDIRECTS_END else f"HTTP probe failed with statuscode: {status}"
 
 
 async def _ask(request: Object, target: Target) -> str:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from decube.client.tls import insecure_tls_context
 from decube.kit.errors import Denied, Unavailable
-from decube.parts.orchestrator.agent.streams.runtime import HEAD_BYTES_MAX, read_head
+from decube.kit.http.messages import HEAD_BYTES_MAX, MalformedMessage, encode_request_head
+from decube.parts.orchestrator.agent.streams.runtime import read_head
 from decube.parts.orchestrator.agent.streams.upstream import copy_both
 
 if TYPE_CHECKING:
@@ -28,21 +29,20 @@ async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
     The version is 1.0, so the answer has no chunks and ends with its connection.
     """
     target = f"{task.path}?{task.query}" if task.query else task.path
-    lines = [
-        f"{task.method} {target} HTTP/1.0",
-        f"host: {task.pod['name']}:{task.port}",
-        *(f"{name}: {value}" for name, values in task.headers.items() for value in values),
+    request_headers = [
+        ("host", f"{task.pod['name']}:{task.port}"),
+        *((name, value) for name, values in task.headers.items() for value in values),
     ]
     reader, writer = await _connect(task, node)
     try:
-        writer.write("\r\n".join((*lines, "", "")).encode("latin-1"))
+        writer.write(encode_request_head(task.method, target, request_headers, "HTTP/1.0"))
         length = int(task.headers.get("content-length", ["0"])[0])
         writer.write(await upstream.reader.readexactly(length))
         await writer.drain()
         try:
             async with asyncio.timeout(_HEAD_S_MAX):
                 status, headers = await read_head(reader)
-        except (OSError, ValueError, IndexError, EOFError, asyncio.LimitOverrunError) as error:
+        except (OSError, EOFError, MalformedMessage) as error:
             text = f"port {task.port} of pod {task.pod['name']} gives no answer in HTTP"
             raise Unavailable(text) from error
         await upstream.begin(status, headers)
@@ -73,7 +73,7 @@ async def _connect(task: Task, node: Node) -> tuple[asyncio.StreamReader, asynci
                 address,
                 task.port,
                 limit=HEAD_BYTES_MAX,
-                ssl=_any_certificate() if task.is_secure else None,
+                ssl=insecure_tls_context() if task.is_secure else None,
             )
     except (OSError, TimeoutError) as error:
         text = f"pod {task.pod['name']} does not answer on port {task.port}"
@@ -91,11 +91,3 @@ async def _address(task: Task, node: Node) -> str:
     if known.is_loopback or known.is_link_local or known.is_unspecified:
         raise Denied(f"the address {address} is not one of a pod")
     return address
-
-
-def _any_certificate() -> ssl.SSLContext:
-    """Return a context for pods, whose certificates no authority signs."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, urlsplit
 
 from decube.kit.errors import NotFound, Unavailable
+from decube.kit.http.messages import HEAD_BYTES_MAX, encode_request_head, read_response_head
 from decube.parts.orchestrator.agent.streams.upstream import copy_both
 
 if TYPE_CHECKING:
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.streams.tasks import Task
     from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
-HEAD_BYTES_MAX: Final = 1 << 16
 _OWN: Final = ("content-length", "transfer-encoding", "date")
 
 
@@ -28,16 +28,15 @@ async def connect_runtime(task: Task, node: Node, upstream: Upstream) -> None:
     parts = urlsplit(await _address(task, node))
     target = f"{parts.path}?{parts.query}" if parts.query else parts.path
     is_websocket = "sec-websocket-key" in task.headers
-    lines = [
-        f"{task.method} {target} HTTP/1.1",
-        f"host: {parts.netloc}",
-        "connection: Upgrade",
-        f"upgrade: {'websocket' if is_websocket else 'SPDY/3.1'}",
-        *(f"{name}: {value}" for name, values in task.headers.items() for value in values),
+    headers = [
+        ("host", parts.netloc),
+        ("connection", "Upgrade"),
+        ("upgrade", "websocket" if is_websocket else "SPDY/3.1"),
+        *((name, value) for name, values in task.headers.items() for value in values),
     ]
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, limit=HEAD_BYTES_MAX)
     try:
-        writer.write("\r\n".join((*lines, "", "")).encode("latin-1"))
+        writer.write(encode_request_head(task.method, target, headers))
         await upstream.begin(*await read_head(reader))
         await copy_both(reader, writer, upstream)
     finally:
@@ -47,9 +46,8 @@ async def connect_runtime(task: Task, node: Node, upstream: Upstream) -> None:
 
 async def read_head(reader: asyncio.StreamReader) -> tuple[int, list[tuple[str, str]]]:
     """Read the status of an answer, and the headers for the client."""
-    first, *fields = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
-    headers = [(name, value.strip()) for name, _, value in (one.partition(":") for one in fields)]
-    return int(first.split()[1]), [one for one in headers if one[0] and one[0].lower() not in _OWN]
+    status, headers = await read_response_head(reader)
+    return status, [(name, value) for name, value in headers if name and name.lower() not in _OWN]
 
 
 async def _address(task: Task, node: Node) -> str:

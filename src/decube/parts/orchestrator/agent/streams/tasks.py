@@ -10,13 +10,14 @@ import structlog
 
 from decube.client.http_client import HttpClient
 from decube.kit.errors import DecubeError
+from decube.kit.http.messages import MalformedMessage
 from decube.parts.orchestrator.agent.streams.logs import send_log
 from decube.parts.orchestrator.agent.streams.proxy import pass_bytes, pass_request
 from decube.parts.orchestrator.agent.streams.runtime import connect_runtime
 from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
 if TYPE_CHECKING:
-    from decube.client.failover import ServerAddress
+    from decube.client.destination import ServerAddress
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.parts.orchestrator.agent.api_servers import Servers
     from decube.parts.orchestrator.agent.pods.context import Node
@@ -78,7 +79,7 @@ class Tasks:
     async def _serve_server(self, place: ServerAddress) -> None:
         """Serve the tasks of one server until cancelled."""
         access = self._servers.access
-        to = access.destination._replace(host=place.host, port=place.port, places=None)
+        to = access.destination._replace(host=place.host, port=place.port, failover=None)
         access, http = access._replace(destination=to), HttpClient(to)
         try:
             while True:
@@ -95,7 +96,7 @@ class Tasks:
     async def _follow(self, http: HttpClient, access: ClientConfig) -> None:
         """Read tasks from one connection. Raises `DecubeError`."""
         path, token = f"{self._path}/tasks", access.token
-        opened = http.stream(path, token=token, silence_s_max=_SILENCE_S_MAX)
+        opened = http.stream(path, token=token, idle_timeout_s=_SILENCE_S_MAX)
         async with opened as (answer, arriving):
             if answer.status != 200:  # noqa: PLR2004 - its own name
                 _log.warning("the server has no tasks for this node", status=answer.status)
@@ -128,5 +129,5 @@ class Tasks:
                         await connect_runtime(task, self._node, upstream)
                 except DecubeError as error:
                     await upstream.refuse(error)
-        except (OSError, DecubeError, asyncio.IncompleteReadError) as error:
+        except (OSError, DecubeError, EOFError, MalformedMessage) as error:
             _log.debug("a stream ended early", kind=task.kind, error=str(error))

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.kit.errors import NotFound, Unavailable, mapping_of
+from decube.kit.http.messages import encode_request_head, read_response_head
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -38,12 +40,13 @@ class Upstream:
                 to.host, to.port, ssl=to.context, server_hostname=to.name if to.context else None
             )
         try:
-            token = f"authorization: Bearer {access.token}\r\n" if access.token else ""
-            head = f"POST {to.base}{path} HTTP/1.1\r\nhost: {to.host}:{to.port}\r\n{token}"
-            writer.write(f"{head}content-length: 0\r\n\r\n".encode("latin-1"))
+            headers = [("host", f"{to.host}:{to.port}"), ("content-length", "0")]
+            if access.token:
+                headers.append(("authorization", f"Bearer {access.token}"))
+            writer.write(encode_request_head("POST", to.base + path, headers))
             async with asyncio.timeout(_OPEN_S_MAX):
-                answer = await reader.readuntil(b"\r\n\r\n")
-            if b" 101 " not in answer.partition(b"\r\n")[0]:
+                status, _ = await read_response_head(reader)
+            if status != HTTPStatus.SWITCHING_PROTOCOLS:
                 raise Unavailable("the server does not want this stream any more")
             yield cls(reader, writer)
         finally:

@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import ssl
 from contextlib import asynccontextmanager, closing, suppress
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import dns.exception
 import dns.message
 
+from decube.client.tls import insecure_tls_context
 from decube.containers.simulated import namespaces
 from decube.kit.errors import Unavailable, system_reason
+from decube.kit.http.messages import MalformedMessage, encode_request_head, is_success, read_status
 from decube.parts.orchestrator.agent.network.api_address import API_PORT
 from decube.parts.orchestrator.agent.network.running import DNS_PORT
 from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, SERVICE_NETWORK
@@ -103,19 +105,19 @@ async def resolve(client: TrialPod) -> str:
 async def request_api(client: TrialPod) -> str:
     """Send a request without credentials to the API. Raises `Unavailable`."""
     # Nothing secret is sent and nothing is trusted, so the check needs no CA.
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     async with _connection(client, API_ADDRESS, API_PORT) as connection:
         reader, writer = await asyncio.open_connection(
-            sock=connection, ssl=context, server_hostname=API_NAME
+            sock=connection, ssl=insecure_tls_context(), server_hostname=API_NAME
         )
         try:
-            writer.write(f"GET /version HTTP/1.1\r\nhost: {API_NAME}\r\n\r\n".encode())
-            status = await reader.read(len("HTTP/1.1 200"))
+            writer.write(encode_request_head("GET", "/version", [("host", API_NAME)]))
+            status = await read_status(reader)
+        except (EOFError, MalformedMessage) as error:
+            raise Unavailable(f"{API_ADDRESS}:{API_PORT} does not respond with HTTP") from error
         finally:
             writer.transport.abort()
-    if not status.startswith((b"HTTP/1.1 2", b"HTTP/1.1 401", b"HTTP/1.1 403")):
-        raise Unavailable(f"{API_ADDRESS}:{API_PORT} responds with {status!r}")
+    if not is_success(status) and status not in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+        raise Unavailable(f"{API_ADDRESS}:{API_PORT} responds with status {status}")
     return f"the server responds at {API_ADDRESS}:{API_PORT}"
 
 

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.networks import API_ADDRESS, SERVICE_NAME
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from decube.client.failover import ServerAddress as Server
+    from decube.client.destination import ServerAddress as Server
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind

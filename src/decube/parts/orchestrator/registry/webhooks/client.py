@@ -23,8 +23,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from decube.client.destination import Destination
 from decube.client.http_client import HttpClient, Request
-from decube.client.rest import Destination
 from decube.kit.errors import DecubeError, system_reason
 from decube.kit.refused_addresses import read_address, refusal_of
 from decube.parts.orchestrator.model.kinds import (

@@ -1,0 +1,64 @@
+"""How to reach a server: its address, TLS settings, and the servers to fail over to."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Iterable
+    from pathlib import Path
+
+
+class Destination(NamedTuple):
+    """The connection settings of an HTTP client."""
+
+    address: str
+    """Names the server in error messages."""
+    host: str
+    port: int | None
+    base: str
+    """The prefix of all request paths."""
+    context: ssl.SSLContext | None
+    """None for plain HTTP."""
+    socket: Path | None
+    """A Unix socket that replaces `host` and `port`."""
+    name: str | None = None
+    """The TLS server name, if it differs from `host`."""
+    failover: FailoverList | None = None
+    """Equivalent servers that replace `host` and `port`, each certified for its own address."""
+    proxy: str = ""
+    """The URL of an HTTP proxy."""
+
+
+class ServerAddress(NamedTuple):
+    """The host and port on which a server listens."""
+
+    host: str
+    port: int
+
+
+class FailoverList:
+    """Equivalent servers, in the order in which a client tries them."""
+
+    def __init__(self, servers: Iterable[ServerAddress]) -> None:
+        self._servers = tuple(dict.fromkeys(servers))
+
+    def all(self) -> tuple[ServerAddress, ...]:
+        """Return the servers, starting with the last one that was reachable."""
+        return self._servers
+
+    def prefer(self, server: ServerAddress) -> None:
+        """Move a server to the front."""
+        if self._servers[0] != server:
+            self._servers = tuple(dict.fromkeys((server, *self._servers)))
+
+    def put_last(self, unhealthy: ServerAddress) -> None:
+        """Move a server to the back."""
+        self._servers = (*(server for server in self._servers if server != unhealthy), unhealthy)
+
+    def replace(self, servers: Iterable[ServerAddress]) -> None:
+        """Replace the set of servers, keeping the order of the remaining ones."""
+        new = dict.fromkeys(servers)
+        remaining = [server for server in self._servers if server in new]
+        self._servers = tuple(dict.fromkeys((*remaining, *new)))

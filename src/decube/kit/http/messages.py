@@ -1,0 +1,86 @@
+"""Writes and reads the heads of HTTP/1.1 messages, for code that owns its connection.
+
+The readers stop at the end of the head, so the stream can carry a body or an upgraded protocol.
+They raise `EOFError` if the stream ends early, and `MalformedMessage` for anything but HTTP.
+"""
+
+from __future__ import annotations
+
+import re
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Iterable
+
+Headers: TypeAlias = list[tuple[str, str]]
+HEAD_BYTES_MAX: Final = 64 << 10
+_STATUS_LINE: Final = re.compile(rb"HTTP/\d\.\d +(\d{3})\s")
+_REQUEST_LINE: Final = re.compile(rb"\S+ (\S+) HTTP/\d\.\d\s")
+
+
+class MalformedMessage(ValueError):
+    """The peer sent something that is not HTTP, or a head that is too long."""
+
+
+def encode_request_head(
+    method: str, target: str, headers: Iterable[tuple[str, str]], version: str = "HTTP/1.1"
+) -> bytes:
+    """Return a request line and headers."""
+    return _encode_head(f"{method} {target} {version}", headers)
+
+
+def encode_response_head(status: int, headers: Iterable[tuple[str, str]]) -> bytes:
+    """Return a status line and headers."""
+    return _encode_head(f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", headers)
+
+
+async def read_request_head(reader: asyncio.StreamReader) -> tuple[str, Headers]:
+    """Read the target and headers of a request."""
+    if (match := _REQUEST_LINE.match(await _read_line(reader))) is None:
+        raise MalformedMessage("the request is not HTTP")
+    return match[1].decode("latin-1"), await _read_headers(reader)
+
+
+async def read_response_head(reader: asyncio.StreamReader) -> tuple[int, Headers]:
+    """Read the status code and headers of a response."""
+    return await read_status(reader), await _read_headers(reader)
+
+
+async def read_status(reader: asyncio.StreamReader) -> int:
+    """Read only the status line of a response, and return its code."""
+    if (match := _STATUS_LINE.match(await _read_line(reader) + b"\n")) is None:
+        raise MalformedMessage("the response is not HTTP")
+    return int(match[1])
+
+
+def is_success(status: int) -> bool:
+    """Return whether a status code is 2xx."""
+    return HTTPStatus.OK <= status < HTTPStatus.MULTIPLE_CHOICES
+
+
+def _encode_head(start_line: str, headers: Iterable[tuple[str, str]]) -> bytes:
+    fields = "".join([f"{name}: {value}\r\n" for name, value in headers])
+    return f"{start_line}\r\n{fields}\r\n".encode("latin-1", "replace")
+
+
+async def _read_headers(reader: asyncio.StreamReader) -> Headers:
+    headers, size = [], 0
+    while (line := await _read_line(reader)) not in (b"\r\n", b"\n"):
+        size += len(line)
+        if size > HEAD_BYTES_MAX:
+            raise MalformedMessage("the header section is too long")
+        name, _, value = line.partition(b":")
+        headers.append((name.decode("latin-1"), value.strip().decode("latin-1")))
+    return headers
+
+
+async def _read_line(reader: asyncio.StreamReader) -> bytes:
+    try:
+        line = await reader.readline()
+    except ValueError as error:  # the line exceeds the limit of the reader
+        raise MalformedMessage("the header section is too long") from error
+    if not line:
+        raise EOFError("the connection was closed")
+    return line
