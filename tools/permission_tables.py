@@ -40,7 +40,7 @@ from decube.parts.web.part import WebPart
 from decube.serving.rest.docs import DocsRoutes
 from decube.serving.rest.drain import Drain
 from decube.serving.rest.permissions import PERMISSION
-from decube.serving.rest.routes import RestStreams
+from decube.serving.rest.routes import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -122,7 +122,7 @@ def routes(*, optional: bool = False) -> list[tuple[str, str, Needs]]:
             path.replace(":str}", "}"),
             handler.opt[PERMISSION],
         )
-        for handler in (*handlers, *DocsRoutes("", ()).handlers())
+        for handler in (*handlers, *RestRoutes(DocsRoutes("", ())).handlers)
         for path in handler.paths
     ]
 

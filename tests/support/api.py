@@ -17,25 +17,18 @@ from decube.access.control import AccessControl
 from decube.access.web_sessions import WebSessions
 from decube.config.sections.access import AccessSettings
 from decube.config.sections.snapshot import SnapshotSettings
-from decube.daemon.api.operations import NODE_ROUTES
 from decube.daemon.api.part import NodePart
 from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.access.api.operations import ACCESS_ROUTES
 from decube.parts.access.part import AccessPart
 from decube.parts.etcd_clusters.known_clusters import KnownClusters
 from decube.parts.etcd_clusters.part import EtcdClustersPart
-from decube.parts.keys.api.operations import KEY_ROUTES
 from decube.parts.keys.part import KeysPart
-from decube.parts.leases.api.operations import LEASE_ROUTES
 from decube.parts.leases.part import LeasesPart
-from decube.parts.pods.api.operations import POD_ROUTES
 from decube.parts.pods.part import PodsPart
-from decube.parts.replication.api.operations import REPLICATION_ROUTES
 from decube.parts.replication.part import ReplicationPart
-from decube.parts.snapshots.api.operations import SNAPSHOT_ROUTES
 from decube.parts.snapshots.dependencies import ServerRole
 from decube.parts.snapshots.part import SnapshotsPart
 from decube.parts.web.live import Live
@@ -55,15 +48,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 ANY_PORT = Address("127.0.0.1", 0)
-DESCRIPTIONS = (
-    NODE_ROUTES,
-    POD_ROUTES,
-    LEASE_ROUTES,
-    KEY_ROUTES,
-    SNAPSHOT_ROUTES,
-    REPLICATION_ROUTES,
-    ACCESS_ROUTES,
-)
 
 
 class StaticNode:

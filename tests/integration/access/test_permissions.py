@@ -19,7 +19,6 @@ from tools.permission_tables import COMMANDS, calls, least_role, permission_in, 
 from decube.access.authorization.own_rules import WORK
 from decube.access.permissions import PUBLIC, Attributes
 from decube.cli.main import run
-from decube.parts.web.api.live import PATH as LIVE
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -124,7 +123,7 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
     team.new_entries(node)
     expected: list[tuple[str, bool]] = []
     for method, path, needed in routes():
-        if path == LIVE:
+        if path == "/api/v1/live":
             continue  # its entry is written at its end, which has no order
         place = path.replace("{id}", "x").replace("{namespace}", "default")
         place = place.replace("{name}", "build" if needed.permission == WORK else "x")

@@ -11,10 +11,13 @@ import pytest
 import schemathesis
 from hypothesis import HealthCheck, settings
 from schemathesis.specs.openapi.checks import negative_data_rejection, positive_data_acceptance
-from tests.support.api import DESCRIPTIONS, WAIT_S_MAX, rest_api
+from tests.support.api import WAIT_S_MAX, rest_api
 from tests.support.effort import EFFORT
+from tools.permission_tables import parts
 
+from decube.serving.rest.drain import Drain
 from decube.serving.rest.openapi import openapi_json
+from decube.serving.rest.routes import RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -22,6 +25,15 @@ if TYPE_CHECKING:
     from schemathesis import Case
 
 EXAMPLES_PER_OPERATION = 60
+FUZZED_PARTS = {
+    "NodePart",
+    "PodsPart",
+    "LeasesPart",
+    "KeysPart",
+    "SnapshotsPart",
+    "ReplicationPart",
+    "AccessPart",
+}
 KNOWN_POD = "known"
 KNOWN_LEASE_NAME = "known"
 known_lease: list[str] = []
@@ -54,7 +66,13 @@ def base_url() -> Iterator[str]:
     thread.join(WAIT_S_MAX)
 
 
-schema = schemathesis.openapi.from_dict(json.loads(openapi_json("0.1.0", DESCRIPTIONS)))
+def _document() -> bytes:
+    streams = RestStreams(drain=Drain(), bookmark_interval_s=1.0)
+    routes = [part.rest(streams) for part in parts() if type(part).__name__ in FUZZED_PARTS]
+    return openapi_json("0.1.0", list(filter(None, routes)))
+
+
+schema = schemathesis.openapi.from_dict(json.loads(_document()))
 
 
 @pytest.mark.effort

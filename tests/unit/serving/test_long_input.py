@@ -10,7 +10,7 @@ import pytest
 from decube.serving.rest.charsets import to_utf8
 from decube.serving.rest.conditions import IF_MATCH, Tags
 from decube.serving.rest.errors import Problem
-from decube.serving.rest.hints import hint_of
+from decube.serving.rest.parameters import spelling_hint
 
 LENGTH = 1 << 20
 
@@ -28,6 +28,6 @@ def test_a_long_content_type_is_read() -> None:
 
 
 def test_a_long_unknown_name_gets_all_known_names() -> None:
-    assert hint_of("nmae", ("name", "status")) == "did you mean name?"
-    assert hint_of("nmae" * LENGTH, ("name", "status")) == "known are name, status"
-    assert hint_of("x", ()) == "known are none"
+    assert spelling_hint("nmae", ("name", "status")) == "did you mean name?"
+    assert spelling_hint("nmae" * LENGTH, ("name", "status")) == "known are name, status"
+    assert spelling_hint("x", ()) == "known are none"

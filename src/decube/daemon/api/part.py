@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.daemon.api.operations import NODE_ROUTES
 from decube.daemon.api.rest import NodeRoutes
 from decube.serving.part import Part
 from decube.serving.rest.routes import RestRoutes, RestStreams
@@ -23,4 +22,4 @@ class NodePart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes."""
-        return RestRoutes(handlers=self._routes.handlers(), description=NODE_ROUTES)
+        return RestRoutes(self._routes)

@@ -1,11 +1,10 @@
-"""The routes about the server itself: index, health, facts and metrics."""
+"""The routes about the server itself: index, health, node info and metrics."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
-from litestar import get
 from litestar.types import ASGIApp, Scope
 from msgspec import UNSET
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
@@ -15,26 +14,40 @@ from decube.daemon.api.shapes import Health, Index
 from decube.daemon.health import problem_of
 from decube.kit.clock import SystemClock
 from decube.model.timestamps import rfc3339
+from decube.serving.node_info import ALARMS, NodeInfo
 from decube.serving.rest.accept import prefers_html
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.parameters import (
+    Query,
+    read_query,
+)
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
-from decube.serving.rest.queries import read_query
 from decube.serving.rest.responses import Response, json_response
+from decube.serving.rest.routing import get
+from decube.serving.rest.schemas import (
+    STRING,
+)
 
 if TYPE_CHECKING:
-    from litestar.handlers import HTTPRouteHandler
     from prometheus_client import CollectorRegistry
 
     from decube.kit.clock import Clock
     from decube.serving.node_info import NodeInfoSource
 
-_OK = 200
-_UNHEALTHY = 503
+ExcludedAlarm = Annotated[
+    str,
+    Query(
+        "An alarm to ignore, for probes whose failure restarts the server. Another primary is "
+        "ignored too.",
+        name="exclude",
+        schema={"enum": ["", *ALARMS]},
+    ),
+]
 _SYSTEM_CLOCK = SystemClock()
 
 
 class NodeRoutes:
-    """Request handlers."""
+    """The handlers of the routes about the server itself."""
 
     def __init__(
         self, node: NodeInfoSource, metrics: CollectorRegistry, clock: Clock = _SYSTEM_CLOCK
@@ -43,31 +56,33 @@ class NodeRoutes:
         self._metrics = metrics
         self._clock = clock
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [
-            get("/", opt=PUBLIC_ROUTE)(self.index),
-            get("/health", opt=PUBLIC_ROUTE)(self.health),
-            get("/node/info", opt=needs("get", "nodeinfo"))(self.node_info),
-            get("/metrics", opt=needs("get", "metrics"))(self.metrics),
-        ]
+    @get(
+        "/",
+        PUBLIC_ROUTE,
+        response={"application/json": Index, "text/html": STRING},
+        ignores_query=True,
+    )
+    async def get_index(self, scope: Scope) -> ASGIApp:
+        """Get the paths to start with.
 
-    async def index(self, scope: Scope) -> ASGIApp:
-        """Return the paths to start with, as a page for browsers."""
+        Browsers, which prefer `text/html`, get a page with links.
+        """
         node = self._node.node_info()
         if prefers_html(headers_of(scope)):
-            # Identity providers add their answer to the address, for the script of the page.
+            # Identity providers redirect here with query parameters, which the page's script reads.
             return index_page(node, problem_of(self._node, ""))
         read_query(scope, ())
-        return json_response(_OK, Index(version=node.version), (b"vary", b"Accept"))
+        return json_response(200, Index(version=node.version), (b"vary", b"Accept"))
 
-    async def health(self, scope: Scope) -> ASGIApp:
-        """Return the health: 503 if the store accepts no writes.
+    @get("/health", PUBLIC_ROUTE, response=Health, other_statuses=(503,))
+    async def get_health(self, excluded: ExcludedAlarm = "") -> ASGIApp:
+        """Check whether the server is healthy.
 
-        With two primaries or a degraded part it does, but an operator must act: unhealthy with 200.
-        Probes that restart the server use `exclude`, and a restart does not help here.
+        503 and `unhealthy`, with the `reason`, if the store accepts no writes: after an error that
+        a restart ends, or because of the alarm NOSPACE. 200 and `unhealthy` while another primary
+        has different data, because an operator has to decide between them, and while the
+        orchestrator has unreadable objects or failing controllers.
         """
-        excluded = read_query(scope, ("exclude",)).get("exclude", "")
         stopped = problem_of(self._node, excluded)
         node = self._node.node_info()
         reason = stopped or ("" if excluded else node.conflict or self._node.degraded())
@@ -85,15 +100,16 @@ class NodeRoutes:
                 lag_seconds=node.lag_seconds,
                 has_copy=node.has_copy,
             )
-        return json_response(_UNHEALTHY if stopped else _OK, health)
+        return json_response(503 if stopped else 200, health)
 
-    async def node_info(self, scope: Scope) -> ASGIApp:
-        """Return the server's name, role and addresses."""
-        read_query(scope, ())
-        return json_response(_OK, self._node.node_info())
+    @get("/node/info", needs("get", "nodeinfo"))
+    async def get_node_info(self) -> NodeInfo:
+        """Get the server's name, role and addresses."""
+        return self._node.node_info()
 
-    async def metrics(self, scope: Scope) -> ASGIApp:  # noqa: ARG002 - scrapers add parameters
-        """Return the metrics in Prometheus' text format."""
-        return Response(
-            _OK, generate_latest(self._metrics), ((b"content-type", CONTENT_TYPE_LATEST.encode()),)
-        )
+    # Scrapers add query parameters.
+    @get("/metrics", needs("get", "metrics"), response={"text/plain": STRING}, ignores_query=True)
+    async def get_metrics(self) -> ASGIApp:
+        """Get the metrics in Prometheus' text format."""
+        content_type = (b"content-type", CONTENT_TYPE_LATEST.encode())
+        return Response(200, generate_latest(self._metrics), (content_type,))

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.access.api.operations import ACCESS_ROUTES
-from decube.parts.access.api.policies import PolicyRoutes
+from decube.parts.access.api.policies import policy_endpoints
 from decube.parts.access.api.rest import AccessRoutes
 from decube.parts.access.policies import Policies
 from decube.parts.access.questions import Questions
@@ -53,8 +52,7 @@ class AccessPart(Part):
         tokens = Tokens(self._store, self._unreadable, control)
         switch = Switch(control, tokens, self._backend, self._exposure, self._mode)
         policies = Policies(self._store, self._unreadable, control)
-        handlers = [
-            *AccessRoutes(switch, tokens, SignedTokens(control), Questions(control)).handlers(),
-            *PolicyRoutes(policies, control).handlers(),
-        ]
-        return RestRoutes(handlers=handlers, description=ACCESS_ROUTES)
+        return RestRoutes(
+            AccessRoutes(switch, tokens, SignedTokens(control), Questions(control)),
+            *policy_endpoints(policies, control),
+        )

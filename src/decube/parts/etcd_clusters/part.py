@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.etcd_clusters.api.rest import CLUSTER_ROUTES, ClusterRoutes
+from decube.parts.etcd_clusters.api.rest import ClusterRoutes
 from decube.serving.part import Part
 from decube.serving.rest.routes import RestRoutes, RestStreams
 
@@ -20,5 +20,4 @@ class EtcdClustersPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the route."""
-        handlers = ClusterRoutes(self._clusters).handlers()
-        return RestRoutes(handlers=handlers, description=CLUSTER_ROUTES)
+        return RestRoutes(ClusterRoutes(self._clusters))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.keys.api.operations import KEY_ROUTES
 from decube.parts.keys.api.rest import KeyRoutes
 from decube.parts.keys.service import Keys
 from decube.serving.part import Part
@@ -24,5 +23,4 @@ class KeysPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes of keys."""
-        handlers = KeyRoutes(Keys(self._store), self._guard).handlers()
-        return RestRoutes(handlers=handlers, description=KEY_ROUTES)
+        return RestRoutes(KeyRoutes(Keys(self._store), self._guard))

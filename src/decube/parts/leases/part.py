@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.access.permissions import Permission
-from decube.parts.leases.api.operations import LEASE_ROUTES
-from decube.parts.leases.api.rest import LeaseRoutes
+from decube.parts.leases.api.rest import LeaseRoutes, refine_schemas
 from decube.parts.leases.service import Leases
 from decube.serving.part import GrpcCall, Part
 from decube.serving.rest.routes import RestRoutes, RestStreams
@@ -28,7 +27,7 @@ class LeasesPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/leases`."""
-        return RestRoutes(handlers=LeaseRoutes(self._leases).handlers(), description=LEASE_ROUTES)
+        return RestRoutes(LeaseRoutes(self._leases), refine_schemas=refine_schemas)
 
     def grpc(self) -> Mapping[str, GrpcCall]:
         """Return the calls about leases."""

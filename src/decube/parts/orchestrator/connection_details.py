@@ -2,29 +2,27 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import msgspec
-from litestar import get
-from litestar.types import ASGIApp, Scope
+from litestar.types import Scope
 
 from decube.client.access import KUBERNETES
 from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
 from decube.serving.part import Part
 from decube.serving.rest.clients import address_of, is_owner
-from decube.serving.rest.operations import Operation, json_of
+from decube.serving.rest.parameters import (
+    Path,
+)
 from decube.serving.rest.permissions import PUBLIC_ROUTE
-from decube.serving.rest.queries import read_query
-from decube.serving.rest.responses import json_response
-from decube.serving.rest.routes import Description, RestRoutes, RestStreams
+from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import get
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.parts.orchestrator.api_servers import ApiServers
-
-_OK: Final = 200
 
 
 class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,21 +36,6 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
     kubeconfig: str
 
 
-_DESCRIPTION: Final = Description(
-    operations=(
-        Operation(
-            method="get",
-            path=KUBERNETES,
-            name="getKubernetes",
-            summary="Find the Kubernetes API",
-            description="`decube kubeconfig` writes the file for kubectl from this response.",
-            answers=json_of(ConnectionDetails),
-        ),
-    ),
-    types=(ConnectionDetails,),
-)
-
-
 class ConnectionDetailsPart(Part):
     """Serves the route."""
 
@@ -63,19 +46,20 @@ class ConnectionDetailsPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the route."""
-        handler = get(KUBERNETES, opt=PUBLIC_ROUTE)(self.get_details)
-        return RestRoutes(handlers=[handler], description=_DESCRIPTION)
+        return RestRoutes(self)
 
-    async def get_details(self, scope: Scope) -> ASGIApp:
-        """Return the details."""
-        read_query(scope, ())
+    @get(KUBERNETES, PUBLIC_ROUTE)
+    async def get_kubernetes(self, scope: Scope) -> ConnectionDetails:
+        """Find the Kubernetes API.
+
+        `decube kubeconfig` writes the file for kubectl from this response.
+        """
         if self._servers.own is None:
             raise Unavailable("the Kubernetes API is still starting")
         client, (server, _) = address_of(scope), scope["server"] or ("", None)
         is_local = is_owner(scope) or client == server or Address(client, 0).is_loopback
-        details = ConnectionDetails(
+        return ConnectionDetails(
             address=str(Address(*self._servers.own)),
             certificate_authority=self._authority,
             kubeconfig=str(self._kubeconfig) if is_local else "",
         )
-        return json_response(_OK, details)

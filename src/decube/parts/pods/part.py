@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.access.permissions import Permission
-from decube.parts.pods.api.operations import POD_ROUTES
-from decube.parts.pods.api.rest import PodRoutes
+from decube.parts.pods.api.rest import PodRoutes, refine_schemas
 from decube.parts.pods.service import Pods
 from decube.serving.part import GrpcCall, Part
 from decube.serving.rest.routes import RestRoutes, RestStreams
@@ -31,8 +30,7 @@ class PodsPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:
         """Return the routes below `/api/v1/pods`."""
-        routes = PodRoutes(self._pods, streams)
-        return RestRoutes(handlers=routes.handlers(), description=POD_ROUTES)
+        return RestRoutes(PodRoutes(self._pods, streams), refine_schemas=refine_schemas)
 
     def grpc(self) -> Mapping[str, GrpcCall]:
         """Return the calls about pods."""

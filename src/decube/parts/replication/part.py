@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.access.permissions import PUBLIC, Permission
-from decube.parts.replication.api.operations import REPLICATION_ROUTES
 from decube.parts.replication.api.rest import ReplicationRoutes
 from decube.parts.replication.metrics import ReplicationMetrics
 from decube.parts.replication.service import Roles
@@ -42,8 +41,7 @@ class ReplicationPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/replication`."""
-        handlers = ReplicationRoutes(self._service).handlers()
-        return RestRoutes(handlers=handlers, description=REPLICATION_ROUTES)
+        return RestRoutes(ReplicationRoutes(self._service))
 
     def grpc(self) -> Mapping[str, GrpcCall]:
         """Return the calls about replication."""

@@ -10,8 +10,7 @@ from decube.access.permissions import Permission
 from decube.archives.chunks import ChunkForm
 from decube.archives.settings import decrypts_new
 from decube.kit.version import product_version
-from decube.parts.snapshots.api.operations import SNAPSHOT_ROUTES
-from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes
+from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
 from decube.parts.snapshots.index import SnapshotIndex
 from decube.parts.snapshots.metrics import SnapshotMetrics
@@ -80,8 +79,8 @@ class SnapshotsPart(Part):
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/snapshots`."""
         return RestRoutes(
-            handlers=SnapshotRoutes(self._service).handlers(),
-            description=SNAPSHOT_ROUTES,
+            SnapshotRoutes(self._service),
+            refine_schemas=refine_schemas,
             streamed_suffixes=(STREAMED_SUFFIX,),
         )
 

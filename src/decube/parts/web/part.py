@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.web.api.live import LiveRoutes
-from decube.parts.web.api.operations import WEB_ROUTES
 from decube.parts.web.api.rest import WebRoutes
 from decube.parts.web.api.sign_in import SignInRoutes
 from decube.serving.part import Part
@@ -31,7 +30,8 @@ class WebPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:
         """Return the routes."""
-        web = WebRoutes(self._sessions, self._guard).handlers()
-        sign_in = SignInRoutes(self._sign_ins).handlers()
-        live = LiveRoutes(self._live, streams).handlers()
-        return RestRoutes(handlers=[*web, *sign_in, *live], description=WEB_ROUTES)
+        return RestRoutes(
+            WebRoutes(self._sessions, self._guard),
+            SignInRoutes(self._sign_ins),
+            LiveRoutes(self._live, streams),
+        )

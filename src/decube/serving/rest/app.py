@@ -14,13 +14,13 @@ from decube.serving.rest.errors import exception_handler
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.options import with_options
 from decube.serving.rest.permissions import PERMISSION
+from decube.serving.rest.routes import RestRoutes
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.serving.rest.access import RestAccess
     from decube.serving.rest.dependencies import RestOptions
-    from decube.serving.rest.routes import RestRoutes
 
 _READS: Final = frozenset({"GET", "OPTIONS"})
 
@@ -29,8 +29,8 @@ def create_app(
     routes: Sequence[RestRoutes], options: RestOptions, version: str, access: RestAccess
 ) -> Litestar:
     """Make the application. `version` is the product's, for the OpenAPI document."""
-    docs = DocsRoutes(version, [part.description for part in routes])
-    handlers = [handler for part in routes for handler in part.handlers] + docs.handlers()
+    docs = RestRoutes(DocsRoutes(version, routes))
+    handlers = [handler for part in (*routes, docs) for handler in part.handlers]
 
     async def check_write(request: Request[Any, Any, Any]) -> None:
         await access.authorize(request)

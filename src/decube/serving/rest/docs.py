@@ -12,20 +12,18 @@ import zlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from litestar import get
 from litestar.types import ASGIApp, Scope
 
 from decube.serving.rest.errors import Problem
 from decube.serving.rest.openapi import openapi_json
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.responses import Response
+from decube.serving.rest.routing import get
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from litestar.handlers import HTTPRouteHandler
-
-    from decube.serving.rest.routes import Description
+    from decube.serving.rest.routes import RestRoutes
 
 STATIC = Path(__file__).parent / "static"
 ASSETS = {
@@ -74,29 +72,24 @@ source tree adds them, and every wheel contains them.</p>
 </body>
 </html>
 """
+_get = functools.partial(get, documented=False, ignores_query=True)
 
 
 class DocsRoutes:
     """Handlers of the OpenAPI document and the page that shows it."""
 
-    def __init__(self, version: str, descriptions: Sequence[Description]) -> None:
-        self._document = functools.partial(openapi_json, version, descriptions)
+    def __init__(self, version: str, parts: Sequence[RestRoutes]) -> None:
+        self._document = functools.partial(openapi_json, version, parts)
         self._openapi: bytes | None = None
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [
-            get("/openapi.json", opt=PUBLIC_ROUTE)(self.openapi),
-            get("/docs", opt=PUBLIC_ROUTE)(self.page),
-            get("/docs/{file:str}", opt=PUBLIC_ROUTE)(self.asset),
-        ]
-
-    async def openapi(self, scope: Scope) -> ASGIApp:  # noqa: ARG002
+    @_get("/openapi.json", PUBLIC_ROUTE)
+    async def openapi(self) -> ASGIApp:
         """Return the OpenAPI document."""
         if self._openapi is None:
             self._openapi = self._document()
         return Response(_OK, self._openapi)
 
+    @_get("/docs", PUBLIC_ROUTE)
     async def page(self, scope: Scope) -> ASGIApp:
         """Return the page. From `/docs/`, its links would lead to other places."""
         if scope["raw_path"].endswith(b"/"):
@@ -104,13 +97,13 @@ class DocsRoutes:
         page = _PAGE if _asset("swagger-ui-bundle.js") else PAGE_WITHOUT_FILES
         return Response(_OK, page, ((b"content-type", _HTML), _POLICY))
 
-    async def asset(self, scope: Scope) -> ASGIApp:
+    @_get("/docs/{file}", PUBLIC_ROUTE)
+    async def asset(self, file: str) -> ASGIApp:
         """Return a file that the page uses. Browsers ask each time whether it changed."""
-        name = scope["path_params"]["file"]
-        body = _START if name == _START_SCRIPT else _asset(name)
+        body = _START if file == _START_SCRIPT else _asset(file)
         if body is None:
             raise Problem(_NOT_FOUND, "not_found", "the page of the API has no such file")
-        media_type = ASSETS.get(name, ASSETS["swagger-ui-bundle.js"])
+        media_type = ASSETS.get(file, ASSETS["swagger-ui-bundle.js"])
         etag = b'"%08x"' % zlib.crc32(body)
         cache = ((b"etag", etag), (b"cache-control", b"no-cache"))
         return Response(_OK, body, ((b"content-type", media_type), *cache, _POLICY))

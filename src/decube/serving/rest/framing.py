@@ -32,7 +32,7 @@ class Refusal(NamedTuple):
     message: str
 
 
-def revocation_of(method: bytes, version: str, headers: Fields) -> Refusal | None:
+def framing_error(method: bytes, version: str, headers: Fields) -> Refusal | None:
     """Return the reason to refuse a request by its method, version and framing, or None."""
     if method == b"CONNECT":
         return Refusal(501, "unimplemented", "this server is not a proxy")

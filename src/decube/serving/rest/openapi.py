@@ -1,31 +1,29 @@
-"""The OpenAPI document, from the descriptions of all parts.
+"""Builds the OpenAPI document from the declarations of all routes.
 
-The schemas contain the rules for names and labels, so that generated requests are valid.
+The schemas contain the constraints of names and labels, so that generated requests are valid.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import inspect
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from decube.serving.rest.errors import ErrorBody
-from decube.serving.rest.operations import (
-    COMMON_PARAMETERS,
-    STORE_ERRORS,
-    Operation,
-    Schema,
-    map_of,
-    ref,
-)
-from decube.serving.rest.responses import Deleted
+from decube.serving.rest.operations import COMMON_PARAMETERS, Operation, ref
+from decube.serving.rest.parameters import Path
+from decube.serving.rest.routing import STORE_ERRORS
+from decube.serving.rest.schemas import ANNOTATIONS, BINARY
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
-    from decube.serving.rest.routes import Description
+    from decube.serving.rest.parameters import Schema
+    from decube.serving.rest.routes import RestRoutes
+    from decube.serving.rest.routing import Argument, Endpoint, Route
 
-_REASONS = {
+_ERROR_DESCRIPTIONS: Final = {
     304: "`If-None-Match` contains the ETag",
     400: "A parameter, header, name, label or the JSON is invalid; `details.field` names it",
     401: "The credentials of the user are missing or wrong, or the snapshot location rejects those "
@@ -45,20 +43,55 @@ _REASONS = {
     500: "An internal error, or damaged data",
     503: "The store is unavailable",
 }
-_NOT_MODIFIED = 304
-_ALWAYS = (400, 401, 403, 421, 500)
+_NOT_MODIFIED: Final = 304
+_PRECONDITION_FAILED: Final = 412
+_COMMON_ERRORS: Final = (400, 401, 403, 421, 500)
+_JSON_BODY_ERRORS: Final = (413, 415, 422)
+_TYPE_SCHEMAS: Final[Mapping[type, Schema]] = {
+    str: {"type": "string"},
+    bool: {"type": "boolean"},
+    int: {"type": "integer", "minimum": 0},
+}
+_ETAGS: Final[Schema] = {
+    "type": "string",
+    "pattern": r'^(\*|[0-9]{1,18}|(W/)?"[0-9]{1,18}"(, *(W/)?"[0-9]{1,18}")*)$',
+}
+_IF_MATCH: Final[Schema] = {
+    "name": "If-Match",
+    "in": "header",
+    "description": 'Write only if the object has one of these ETags, like `"12"`; `*` means any.',
+    "schema": _ETAGS,
+}
+_IF_NONE_MATCH: Final[Schema] = {
+    "name": "If-None-Match",
+    "in": "header",
+    "description": "Respond without the object, or do not write, if it has one of these ETags.",
+    "schema": _ETAGS,
+}
 
 
-def openapi_json(version: str, descriptions: Sequence[Description]) -> bytes:
-    """Return the document that describes the routes of all parts."""
+def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
+    """Return the OpenAPI document of the routes of all parts."""
+    paths: dict[str, dict[str, Schema]] = {}
+    for part in parts:
+        for endpoint in part.endpoints:
+            if (route := endpoint.route).documented:
+                paths.setdefault(route.path, {})[route.method.lower()] = _operation(endpoint)
+    types: dict[type, None] = {}
+    descriptions = [part.description for part in parts if part.description]
     parameters = dict(COMMON_PARAMETERS)
     for description in descriptions:
         parameters.update(description.parameters)
-    paths: dict[str, dict[str, Schema]] = {}
+        types.update(dict.fromkeys(description.types))
+        for old in description.operations:
+            paths.setdefault(old.path, {})[old.method] = _old_operation(old, parameters)
+    paths = _resolve_types(paths, types)
+    _, schemas = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     for description in descriptions:
-        for operation in description.operations:
-            described = _operation(operation, parameters)
-            paths.setdefault(operation.path, {})[operation.method] = described
+        description.add_rules(schemas, ANNOTATIONS)
+    for part in parts:
+        if part.refine_schemas is not None:
+            part.refine_schemas(schemas)
     return msgspec.json.encode(
         {
             "openapi": "3.1.0",
@@ -72,7 +105,7 @@ def openapi_json(version: str, descriptions: Sequence[Description]) -> bytes:
             "servers": [{"url": "."}],
             "paths": paths,
             "components": {
-                "schemas": _schemas(descriptions),
+                "schemas": schemas,
                 "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
             },
             # Without access control, no token is needed.
@@ -81,13 +114,122 @@ def openapi_json(version: str, descriptions: Sequence[Description]) -> bytes:
     )
 
 
-def _operation(operation: Operation, parameters: dict[str, Schema]) -> Schema:
+def _operation(endpoint: Endpoint) -> Schema:
+    """Return the OpenAPI operation object of an endpoint."""
+    route = endpoint.route
+    first_line, *paragraphs = (inspect.getdoc(endpoint.handler) or "").split("\n\n")
+    summary = first_line.removesuffix(".")
+    parameters = [_parameter(argument) for argument in endpoint.arguments]
+    errors = {*_COMMON_ERRORS, *route.errors}
+    if route.conditional:
+        parameters += [_IF_MATCH, _IF_NONE_MATCH]
+        errors.add(_PRECONDITION_FAILED)
+    elif route.etag and route.method == "GET":
+        parameters.append(_IF_NONE_MATCH)
+        errors.add(_NOT_MODIFIED)
+    if endpoint.body_type not in (None, bytes):
+        errors.update(_JSON_BODY_ERRORS)
+    success = _success_response(route, summary, route.response or endpoint.return_type)
+    operation = {
+        "operationId": route.operation_id or _camel_case(endpoint.handler.__name__),
+        "summary": summary,
+        "description": "\n\n".join(paragraph.replace("\n", " ") for paragraph in paragraphs),
+        "parameters": parameters,
+        "requestBody": _request_body(endpoint),
+        "responses": {
+            **{str(status): success for status in (route.status, *route.other_statuses)},
+            **{str(status): _error_response(status) for status in sorted(errors)},
+        },
+    }
+    return _without_empty(operation)
+
+
+def _parameter(argument: Argument) -> Schema:
+    parameter = argument.parameter
+    schema = parameter.schema or _TYPE_SCHEMAS[argument.type]
+    if parameter.maximum is not None:
+        schema = {**schema, "maximum": parameter.maximum}
+    is_in_path = isinstance(parameter, Path)
+    return _without_empty(
+        {
+            "name": argument.name,
+            "in": "path" if is_in_path else "query",
+            "required": is_in_path or parameter.required,
+            "description": parameter.description,
+            "schema": schema,
+            "example": parameter.example,
+        }
+    )
+
+
+def _request_body(endpoint: Endpoint) -> Schema | None:
+    if endpoint.route.binary_body:
+        return {"required": True, "content": {"application/octet-stream": {"schema": BINARY}}}
+    if endpoint.body_type is None:
+        return None
+    content = _without_empty({"schema": endpoint.body_type, "example": endpoint.route.example})
+    return {"required": not endpoint.is_body_optional, "content": {"application/json": content}}
+
+
+def _success_response(
+    route: Route, summary: str, content: type | Mapping[str, type | Schema]
+) -> Schema:
+    schemas = {"application/json": content} if isinstance(content, type) else content
+    response: Schema = {
+        "description": summary,
+        "content": {media_type: {"schema": schema} for media_type, schema in schemas.items()},
+    }
+    if route.etag:
+        etag = {"description": "The resource version", "schema": {"type": "string"}}
+        response["headers"] = {"ETag": etag}
+    return response
+
+
+def _error_response(status: int) -> Schema:
+    response: Schema = {"description": _ERROR_DESCRIPTIONS[status]}
+    if status != _NOT_MODIFIED:
+        response["content"] = {"application/json": {"schema": ErrorBody}}
+    if status in STORE_ERRORS:
+        delay = {"description": "Seconds to wait", "schema": {"type": "integer", "minimum": 1}}
+        response["headers"] = {"Retry-After": delay}
+    return response
+
+
+def _resolve_types(node: Any, types: dict[type, None]) -> Any:  # noqa: ANN401 - JSON
+    """Replace each class in a JSON tree by a `$ref`, and add the class to `types`."""
+    if isinstance(node, type):
+        types[node] = None
+        return {"$ref": f"#/components/schemas/{node.__name__}"}
+    if isinstance(node, dict):
+        return {key: _resolve_types(value, types) for key, value in node.items()}
+    if isinstance(node, list):
+        return [_resolve_types(value, types) for value in node]
+    return node
+
+
+def _without_empty(fields: Schema) -> Schema:
+    return {name: value for name, value in fields.items() if value}
+
+
+def _camel_case(snake_case: str) -> str:
+    first, *rest = snake_case.split("_")
+    return first + "".join(word.capitalize() for word in rest)
+
+
+def _old_operation(operation: Operation, parameters: dict[str, Schema]) -> Schema:
+    answer: Schema = {
+        "description": operation.summary,
+        "content": {media_type: {"schema": schema} for media_type, schema in operation.answers},
+    }
+    if operation.has_etag:
+        tag = {"description": "The resource version", "schema": {"type": "string"}}
+        answer["headers"] = {"ETag": tag}
     described: Schema = {
         "operationId": operation.name,
         "summary": operation.summary,
         "responses": {
-            **{str(s): _answer(operation) for s in (operation.status, *operation.also)},
-            **{str(status): _error(status) for status in sorted((*_ALWAYS, *operation.errors))},
+            **{str(s): answer for s in (operation.status, *operation.also)},
+            **{str(s): _error_response(s) for s in sorted((*_COMMON_ERRORS, *operation.errors))},
         },
     }
     if operation.description:
@@ -100,39 +242,6 @@ def _operation(operation: Operation, parameters: dict[str, Schema]) -> Schema:
             content["application/json"]["example"] = operation.example
         described["requestBody"] = {"required": operation.body_required, "content": content}
     if operation.raw_body:
-        content = {operation.raw_body: {"schema": {"type": "string", "format": "binary"}}}
+        content = {operation.raw_body: {"schema": BINARY}}
         described["requestBody"] = {"required": True, "content": content}
     return described
-
-
-def _answer(operation: Operation) -> Schema:
-    answer: Schema = {
-        "description": operation.summary,
-        "content": {media_type: {"schema": schema} for media_type, schema in operation.answers},
-    }
-    if operation.has_etag:
-        tag = {"description": "The resource version", "schema": {"type": "string"}}
-        answer["headers"] = {"ETag": tag}
-    return answer
-
-
-def _error(status: int) -> Schema:
-    answer: Schema = {"description": _REASONS[status]}
-    if status != _NOT_MODIFIED:
-        answer["content"] = {"application/json": {"schema": ref(ErrorBody)}}
-    if status in STORE_ERRORS:
-        wait = {"description": "Seconds to wait", "schema": {"type": "integer", "minimum": 1}}
-        answer["headers"] = {"Retry-After": wait}
-    return answer
-
-
-def _schemas(descriptions: Sequence[Description]) -> dict[str, Schema]:
-    """Return the schemas of all bodies, with the rules that their types do not express."""
-    types = [shape for description in descriptions for shape in description.types]
-    _, schemas = msgspec.json.schema_components(
-        [*types, Deleted, ErrorBody], ref_template="#/components/schemas/{name}"
-    )
-    annotations = map_of({"type": "string"})
-    for description in descriptions:
-        description.add_rules(schemas, annotations)
-    return schemas

@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.model import labels, names
 from decube.objects.listing import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-Schema = dict[str, Any]
+    from decube.serving.rest.parameters import Schema
 
-STORE_ERRORS: Final = (429, 503)
-"""Statuses of every operation that uses the store."""
+
 BODY_ERRORS: Final = (413, 415, 422)
 """Statuses of operations with a JSON body."""
-PRINTABLE: Final = r"[^\u0000-\u001f\u007f-\u009f]"
-"""Approximately the printable characters, for texts without other rules."""
 _ETAGS: Final = r'^(\*|[0-9]{1,18}|(W/)?"[0-9]{1,18}"(, *(W/)?"[0-9]{1,18}")*)$'
 
 COMMON_PARAMETERS: Final[dict[str, Schema]] = {
@@ -98,10 +94,3 @@ def ref(shape: type) -> Schema:
 def json_of(shape: type) -> tuple[tuple[str, Schema], ...]:
     """Return the content of a JSON response."""
     return (("application/json", ref(shape)),)
-
-
-def map_of(values: Schema) -> Schema:
-    """Return the schema of a map whose keys are label keys."""
-    # A pattern cannot limit the prefix alone, so that the schema excludes the longest valid keys.
-    keys = {"pattern": f"^{labels.KEY_PATTERN}$", "maxLength": names.SUBDOMAIN_LENGTH_MAX}
-    return {"additionalProperties": values, "propertyNames": keys}

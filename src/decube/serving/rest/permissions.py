@@ -23,7 +23,7 @@ from decube.access.permissions import (
 )
 from decube.serving.rest.charsets import to_utf8
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.queries import is_false
+from decube.serving.rest.parameters import is_false
 
 if TYPE_CHECKING:
     from litestar import Request

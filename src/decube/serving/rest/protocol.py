@@ -38,10 +38,10 @@ from decube.serving.rest.errors import error_body
 from decube.serving.rest.framing import (
     Refusal,
     closing,
+    framing_error,
     malformed,
     needs_closing,
     origin_form,
-    revocation_of,
     without_upgrade,
 )
 
@@ -179,7 +179,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         """Refuse a head that is too large or has unsupported framing, and normalize the target."""
         size = len(self.url) + sum(map(len, chain.from_iterable(self.headers)))
         version = self.parser.get_http_version()
-        refusal = revocation_of(self.parser.get_method(), version, self.headers)
+        refusal = framing_error(self.parser.get_method(), version, self.headers)
         if size > self._bounds.header_bytes_max:
             refusal = self._headers_too_large()
         if refusal is not None:

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from litestar.handlers import HTTPRouteHandler
+from litestar.params import RawBody
+from litestar.types import ASGIApp, Scope
+
+from decube.serving.rest.routing import Endpoint, endpoints_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from litestar.handlers import HTTPRouteHandler
-    from litestar.types import ASGIApp, Scope
-
     from decube.serving.open_streams import Revocation
     from decube.serving.rest.drain import Drain
-    from decube.serving.rest.operations import Operation, Schema
+    from decube.serving.rest.operations import Operation
+    from decube.serving.rest.parameters import Schema
 
     AddRules = Callable[[dict[str, Schema], Schema], None]
 
@@ -78,16 +83,50 @@ def joined(*descriptions: Description) -> Description:
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class RestRoutes:
-    """Request handlers and their description.
+    """The REST routes of a part: objects with decorated handlers, or endpoints from `Route.bind`.
 
-    Bodies of requests to paths that end with one of `streamed_suffixes` can be of any size and
-    duration. `mounts` are applications by the prefix of their paths. They identify and check their
-    users themselves.
+    `refine_schemas` adds constraints that the types do not express to the OpenAPI schemas, such as
+    patterns of names. Request bodies for paths that end with one of `streamed_suffixes` can have
+    any size and duration. `mounts` are ASGI applications by path prefix, which authenticate and
+    authorize requests themselves.
     """
 
-    handlers: Sequence[HTTPRouteHandler]
-    description: Description
-    streamed_suffixes: tuple[bytes, ...] = ()
-    mounts: Mapping[str, ASGIApp] = field(default_factory=dict)
+    def __init__(
+        self,
+        *routes: object,
+        refine_schemas: Callable[[dict[str, Schema]], None] | None = None,
+        streamed_suffixes: tuple[bytes, ...] = (),
+        mounts: Mapping[str, ASGIApp] | None = None,
+        handlers: Sequence[HTTPRouteHandler] = (),
+        description: Description | None = None,
+    ) -> None:
+        self.endpoints = [
+            endpoint
+            for source in routes
+            for endpoint in ((source,) if isinstance(source, Endpoint) else endpoints_of(source))
+        ]
+        self.refine_schemas = refine_schemas
+        self.streamed_suffixes = streamed_suffixes
+        self.mounts = mounts or {}
+        self.handlers = [*handlers, *map(litestar_handler, self.endpoints)]
+        self.description = description
+
+
+def litestar_handler(endpoint: Endpoint) -> HTTPRouteHandler:
+    """Wrap an endpoint for Litestar, which matches the path and reads the body."""
+
+    async def with_body(scope: Scope, body: RawBody) -> ASGIApp:
+        return await endpoint.handle(scope, body)
+
+    async def without_body(scope: Scope) -> ASGIApp:
+        return await endpoint.handle(scope)
+
+    route = endpoint.route
+    options: dict[str, object] = {**route.needs, "checks_conditions": route.conditional}
+    if route.fast_path:
+        options["direct"] = True
+    path = re.sub(r"\{(\w+)\}", r"{\1:str}", route.path)
+    # The response sets its own status.
+    handler = HTTPRouteHandler(path, http_method=route.method, status_code=200, opt=options)  # type: ignore[arg-type]
+    return handler(with_body if endpoint.body_type else without_body)

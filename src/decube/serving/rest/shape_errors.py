@@ -15,7 +15,7 @@ import msgspec
 from msgspec import inspect
 
 from decube.model.names import shown
-from decube.serving.rest.hints import hint_of
+from decube.serving.rest.parameters import spelling_hint
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -50,10 +50,8 @@ def explain(text: str, shape: type[msgspec.Struct], body: bytes) -> ShapeError:
     path = path.removeprefix("$").removeprefix(".")
     if unknown := _UNKNOWN_FIELD.fullmatch(reason):
         field = _below(path, unknown["name"])
-        return ShapeError(
-            f"unknown field {shown(field)}: {hint_of(unknown['name'], _names_at(shape, path))}",
-            field,
-        )
+        hint = spelling_hint(unknown["name"], _names_at(shape, path))
+        return ShapeError(f"unknown field {shown(field)}: {hint}", field)
     if missing := _MISSING_FIELD.fullmatch(reason):
         field = _below(path, missing["name"])
         return ShapeError(f"{field} is required", field)

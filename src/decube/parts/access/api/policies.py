@@ -1,4 +1,4 @@
-"""The routes of roles and bindings, and of grants for single users.
+"""The REST routes of roles and bindings, and of grants for single users.
 
 /api/v1/access/roles                                  also clusterroles, and their bindings
 /api/v1/access/grants?role=view&user=ada              in all namespaces
@@ -7,10 +7,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
-from litestar import delete, get, put
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.access.authorization.types import GROUP, Subject
@@ -28,150 +27,174 @@ from decube.parts.access.api.shapes import (
 from decube.parts.access.policies import KINDS
 from decube.parts.access.questions import acting_user
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.bodies import BodyReader
+from decube.serving.rest.parameters import (
+    ContinueToken,
+    Query,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_query
 from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from litestar.handlers import HTTPRouteHandler
+    from collections.abc import Iterator
 
     from decube.access.control import AccessControl
     from decube.access.permissions import Verb
-    from decube.access.users import User
     from decube.objects.kind import Kind
     from decube.parts.access.policies import Policies
     from decube.serving.rest.permissions import Needs
+    from decube.serving.rest.routing import Endpoint
 
-GRANTS: Final = f"{ROOT}/grants"
-GRANTS_IN: Final = f"{ROOT}/namespaces/{{namespace:str}}/grants"
-GRANT: Final = ("role", "user", "group")
+_ROLE_EXAMPLE: Final = {"rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}
+_BINDING_EXAMPLE: Final = {
+    "roleRef": {"kind": "ClusterRole", "name": "view"},
+    "subjects": [{"kind": "User", "name": "ada"}],
+}
 
-_OK, _CREATED = 200, 201
-_policies = BodyReader(Policy)
+PolicyNamespace = Annotated[str, Query("The namespace; `*` lists all.")]
+RoleName = Annotated[
+    str, Query("A ClusterRole, such as `view`, `edit`, `admin` or `cluster-admin`.", required=True)
+]
 
 
-class PolicyRoutes:
-    """Request handlers."""
+def policy_endpoints(policies: Policies, control: AccessControl) -> Iterator[Endpoint]:
+    """Yield the endpoints of the four RBAC kinds, and those of grants."""
+    for kind in KINDS.values():
+        yield from _PolicyRoutes(policies, control, kind).endpoints()
+    yield from _GrantRoutes(policies, control).endpoints()
+
+
+class _PolicyRoutes:
+    """The handlers of one RBAC kind: Role, ClusterRole, RoleBinding or ClusterRoleBinding."""
+
+    def __init__(self, policies: Policies, control: AccessControl, kind: Kind[Any]) -> None:
+        self._policies = policies
+        self._control = control
+        self._kind = kind
+
+    def endpoints(self) -> Iterator[Endpoint]:
+        kind = self._kind
+        title = kind.api.kind if kind.api else ""
+        collection, item = f"{ROOT}/{kind.resource}", f"{ROOT}/{kind.resource}/{{name}}"
+        example = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": title}
+        fixed_arguments = {} if kind.is_namespaced else {"namespace": ""}
+        yield get(
+            collection,
+            self._needs("list", name=""),
+            operation_id=f"list{title}s",
+            errors=(410, *STORE_ERRORS),
+        ).bind(self.list_policies, **fixed_arguments)
+        yield get(
+            item, self._needs("get"), operation_id=f"get{title}", errors=(404, *STORE_ERRORS)
+        ).bind(self.get_policy, **fixed_arguments)
+        yield put(
+            item,
+            self._needs("update"),
+            operation_id=f"apply{title}",
+            example={**example, **(_BINDING_EXAMPLE if "Binding" in title else _ROLE_EXAMPLE)},
+            other_statuses=(201,),
+            response=Policy,
+            errors=(404, 409, *STORE_ERRORS),
+        ).bind(self.apply_policy, **fixed_arguments)
+        yield delete(
+            item, self._needs("delete"), operation_id=f"delete{title}", errors=(409, *STORE_ERRORS)
+        ).bind(self.delete_policy, **fixed_arguments)
+
+    async def list_policies(
+        self, continue_token: ContinueToken = "", namespace: PolicyNamespace = ""
+    ) -> PolicyList:
+        """List the roles or bindings of this kind."""
+        namespace = self._with_default(namespace)
+        selected = None if namespace in ("", ALL_NAMESPACES) else Namespace(namespace)
+        page = await self._policies.list(self._kind.resource, selected, continue_token)
+        return PolicyList([policy_of(self._kind, item) for item in page.items], page.continue_token)
+
+    async def get_policy(self, name: str, namespace: PolicyNamespace = "") -> Policy:
+        """Read a role or binding."""
+        stored = await self._policies.get(self._kind.resource, self._with_default(namespace), name)
+        return policy_of(self._kind, stored)
+
+    async def apply_policy(
+        self, scope: Scope, name: str, body: Policy, namespace: PolicyNamespace = ""
+    ) -> ASGIApp:
+        """Create or replace a role or binding.
+
+        Users can only grant what they may do themselves.
+        """
+        desired = item_of(self._kind, body, self._with_default(namespace), name)
+        user = acting_user(self._control, user_of(scope))
+        applied = await self._policies.apply(user, self._kind.resource, desired)
+        return json_response(201 if applied.is_new else 200, policy_of(self._kind, applied.item))
+
+    async def delete_policy(self, name: str, namespace: PolicyNamespace = "") -> Deleted:
+        """Delete a role or binding.
+
+        Built-in ones are created again.
+        """
+        namespace = self._with_default(namespace)
+        return Deleted(await self._policies.delete(self._kind.resource, namespace, name))
+
+    def _needs(self, verb: Verb, name: str = "name") -> dict[str, Needs]:
+        kind = self._kind
+        return needs(
+            verb,
+            kind.resource,
+            group=GROUP,
+            name=name,
+            namespace="query" if kind.is_namespaced else "",
+        )
+
+    def _with_default(self, namespace: str) -> str:
+        return (namespace or NAMESPACE_DEFAULT) if self._kind.is_namespaced else ""
+
+
+class _GrantRoutes:
+    """The handlers of grants, which bind one subject to a ClusterRole."""
 
     def __init__(self, policies: Policies, control: AccessControl) -> None:
         self._policies = policies
         self._control = control
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        found = [handler for kind in KINDS.values() for handler in self._handlers_of(kind)]
-        for path, resource, place in (
-            (GRANTS, "clusterrolebindings", ""),
-            (GRANTS_IN, "rolebindings", "path"),
-        ):
+    def endpoints(self) -> Iterator[Endpoint]:
+        grant = partial(put, errors=(404, 409, *STORE_ERRORS))
+        revoke = partial(delete, errors=(409, *STORE_ERRORS))
+        path = f"{ROOT}/grants"
+        to = partial(needs, resource="clusterrolebindings", group=GROUP)
+        yield grant(path, to("create"), operation_id="grantEverywhere").bind(
+            self.grant, namespace=""
+        )
+        yield revoke(path, to("delete"), operation_id="revokeEverywhere").bind(
+            self.revoke, namespace=""
+        )
+        path = f"{ROOT}/namespaces/{{namespace}}/grants"
+        to = partial(needs, resource="rolebindings", group=GROUP, namespace="path")
+        yield grant(path, to("create"), operation_id="grantInNamespace").bind(self.grant)
+        yield revoke(path, to("delete"), operation_id="revokeInNamespace").bind(self.revoke)
 
-            def to(verb: Verb, resource: str = resource, place: Any = place) -> dict[str, Needs]:  # noqa: ANN401
-                return needs(verb, resource, group=GROUP, namespace=place)
-
-            found += [
-                put(path, opt=to("create"))(self.grant),
-                delete(path, status_code=_OK, opt=to("delete"))(self.revoke),
-            ]
-        return found
-
-    def _handlers_of(self, kind: Kind[Any]) -> list[HTTPRouteHandler]:
-        routes = _KindRoutes(self._policies, kind, self._user_of)
-        every = f"{ROOT}/{kind.resource}"
-        one = f"{every}/{{name:str}}"
-
-        def to(verb: Verb, name: str = "name") -> dict[str, Needs]:
-            place: Any = "query" if kind.is_namespaced else ""
-            return needs(verb, kind.resource, group=GROUP, name=name, namespace=place)
-
-        return [
-            get(every, opt=to("list", ""))(routes.list_policies),
-            get(one, opt=to("get"))(routes.get_policy),
-            put(one, opt=to("update"))(routes.apply_policy),
-            delete(one, status_code=_OK, opt=to("delete"))(routes.delete_policy),
-        ]
-
-    async def grant(self, scope: Scope) -> ASGIApp:
+    async def grant(
+        self, scope: Scope, *, role: RoleName = "", user: str = "", group: str = "", namespace: str
+    ) -> Granted:
         """Give a role to a user or a group."""
-        role, subject = _grant_in(read_query(scope, GRANT))
-        set_object(scope, f"{role} {subject.kind.lower()}/{subject.name}")
-        namespace = scope["path_params"].get("namespace", "")
-        await self._policies.grant(self._user_of(scope), role, subject, namespace)
-        return json_response(_OK, Granted())
+        subject = _grant_subject(scope, role, user, group)
+        await self._policies.grant(
+            acting_user(self._control, user_of(scope)), role, subject, namespace
+        )
+        return Granted()
 
-    async def revoke(self, scope: Scope) -> ASGIApp:
+    async def revoke(
+        self, scope: Scope, *, role: RoleName = "", user: str = "", group: str = "", namespace: str
+    ) -> Revoked:
         """Take a role from a user or a group."""
-        role, subject = _grant_in(read_query(scope, GRANT))
-        set_object(scope, f"{role} {subject.kind.lower()}/{subject.name}")
-        namespace = scope["path_params"].get("namespace", "")
-        return json_response(_OK, Revoked(await self._policies.revoke(role, subject, namespace)))
-
-    def _user_of(self, scope: Scope) -> User:
-        return acting_user(self._control, user_of(scope))
+        subject = _grant_subject(scope, role, user, group)
+        return Revoked(await self._policies.revoke(role, subject, namespace))
 
 
-class _KindRoutes:
-    """Request handlers of one kind."""
-
-    def __init__(
-        self, policies: Policies, kind: Kind[Any], requesting_user: Callable[[Scope], User]
-    ) -> None:
-        self._policies = policies
-        self._kind = kind
-        self._user_of = requesting_user
-
-    async def list_policies(self, scope: Scope) -> ASGIApp:
-        """Read a page."""
-        parameters = read_query(scope, ("continue", *self._place()))
-        given = self._namespace(parameters)
-        namespace = None if given in ("", ALL_NAMESPACES) else Namespace(given)
-        page = await self._policies.list(
-            self._kind.resource, namespace, parameters.get("continue", "")
-        )
-        items = [policy_of(self._kind, item) for item in page.items]
-        return json_response(_OK, PolicyList(items, page.continue_token))
-
-    async def get_policy(self, scope: Scope) -> ASGIApp:
-        """Read one."""
-        namespace = self._namespace(read_query(scope, self._place()))
-        name = scope["path_params"]["name"]
-        item = await self._policies.get(self._kind.resource, namespace, name)
-        return json_response(_OK, policy_of(self._kind, item))
-
-    async def apply_policy(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Create or replace one."""
-        namespace = self._namespace(read_query(scope, self._place()))
-        policy = await _policies.read_large(scope, body)
-        item = item_of(self._kind, policy, namespace, scope["path_params"]["name"])
-        applied = await self._policies.apply(self._user_of(scope), self._kind.resource, item)
-        return json_response(
-            _CREATED if applied.is_new else _OK, policy_of(self._kind, applied.item)
-        )
-
-    async def delete_policy(self, scope: Scope) -> ASGIApp:
-        """Delete one."""
-        namespace = self._namespace(read_query(scope, self._place()))
-        name = scope["path_params"]["name"]
-        return json_response(
-            _OK, Deleted(await self._policies.delete(self._kind.resource, namespace, name))
-        )
-
-    def _place(self) -> tuple[str, ...]:
-        return ("namespace",) if self._kind.is_namespaced else ()
-
-    def _namespace(self, parameters: Mapping[str, str]) -> str:
-        if not self._kind.is_namespaced:
-            return ""
-        return parameters.get("namespace") or NAMESPACE_DEFAULT
-
-
-def _grant_in(parameters: Mapping[str, str]) -> tuple[str, Subject]:
-    """Return the role and the subject that a query names. Raises `Invalid`."""
-    role, user, group = (parameters.get(name, "") for name in GRANT)
+def _grant_subject(scope: Scope, role: str, user: str, group: str) -> Subject:
+    """Validate a grant, name it in the audit log, and return its subject. Raises `Invalid`."""
     if not role:
         raise Invalid("role is required, such as view, edit or admin", field="role")
     if bool(user) == bool(group):
         raise Invalid("give either a user or a group", field="user")
-    return role, Subject("User", user, GROUP) if user else Subject("Group", group, GROUP)
+    subject = Subject("User", user, GROUP) if user else Subject("Group", group, GROUP)
+    set_object(scope, f"{role} {subject.kind.lower()}/{subject.name}")
+    return subject

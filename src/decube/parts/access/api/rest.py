@@ -1,13 +1,11 @@
-"""The routes of access control: its state, tokens, and questions about permissions."""
+"""The REST routes of access control: its state, tokens, and access reviews."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar import delete, get, post, put
-from litestar.params import RawBody
-from litestar.types import ASGIApp, Scope
+from litestar.types import Scope
 
 from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Invalid
@@ -23,19 +21,29 @@ from decube.parts.access.api.shapes import (
     TokenCreation,
     TokenList,
 )
-from decube.parts.access.types import SignedTokenDraft, TokenDraft, view_of
+from decube.parts.access.types import (
+    AccessStatus,
+    Decision,
+    Identity,
+    SignedTokenCreated,
+    SignedTokenDraft,
+    TokenDraft,
+    Verification,
+    view_of,
+)
 from decube.serving.rest.access import set_object, set_user, user_of
-from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.parameters import (
+    ContinueToken,
+    Limit,
+    Path,
+    Query,
+)
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
-from decube.serving.rest.queries import read_count, read_query
-from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.responses import Deleted
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from litestar.handlers import HTTPRouteHandler
-
     from decube.parts.access.questions import Questions
     from decube.parts.access.service import Switch
     from decube.parts.access.signed_tokens import SignedTokens
@@ -43,22 +51,21 @@ if TYPE_CHECKING:
     from decube.parts.access.types import SignedTokenView, TokenView
 
 ROOT: Final = "/api/v1/access"
-TOKENS: Final = f"{ROOT}/tokens"
-SIGNED_TOKENS: Final = f"{ROOT}/signed-tokens"
-ACTION: Final = ("verb", "resource", "api_group", "namespace", "name", "path")
-USER: Final = ("user", "group")
+_AUTHORIZATION_GROUP: Final = "authorization.k8s.io"
 
-_OK, _CREATED = 200, 201
-_REVIEWS: Final = "authorization.k8s.io"
-_changes = BodyReader(AccessChange)
-_administrators = BodyReader(FirstAdministrator)
-_creations = BodyReader(TokenCreation)
-_signed_creations = BodyReader(SignedTokenCreation)
-_received = BodyReader(ReceivedToken)
+Verb = Annotated[str, Query("Such as `get`, `list` or `create`.", required=True)]
+Resource = Annotated[str, Query("Such as `pods` or `snapshots/restore`.")]
+ApiGroup = Annotated[str, Query("`decube` for its own resources, empty for pods.")]
+Namespace = Annotated[str, Query("Empty: everywhere.")]
+ObjectName = Annotated[str, Query("The name of one object.")]
+NonResourcePath = Annotated[str, Query("A URL, instead of a resource.")]
+UserName = Annotated[str, Query("Another user than the one of the request.")]
+Groups = Annotated[str, Query("The groups of that user, separated by commas.", name="group")]
+TokenId = Annotated[str, Path("The token's id, not its secret.", name="id")]
 
 
 class AccessRoutes:
-    """Request handlers."""
+    """The handlers of the routes of access control, apart from roles and bindings."""
 
     def __init__(
         self, switch: Switch, tokens: Tokens, signed_tokens: SignedTokens, questions: Questions
@@ -68,141 +75,195 @@ class AccessRoutes:
         self._signed_tokens = signed_tokens
         self._questions = questions
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        myself = needs("create", "selfsubjectreviews", group="authentication.k8s.io")
-        my_access = needs("create", "selfsubjectaccessreviews", group=_REVIEWS)
-        my_rules = needs("create", "selfsubjectrulesreviews", group=_REVIEWS)
-        others = needs("create", "subjectaccessreviews", group=_REVIEWS)
-        one_token = needs("delete", "tokens", name="id")
-        return [
-            get(ROOT, opt=PUBLIC_ROUTE)(self.get_access),
-            put(ROOT, opt=needs("update", "access"))(self.change_access),
-            post(f"{ROOT}/init", opt=needs("create", "tokens"))(self.create_administrator),
-            get(f"{ROOT}/user", opt=myself)(self.get_user),
-            get(f"{ROOT}/can-i", opt=my_access)(self.can_i),
-            get(f"{ROOT}/rules", opt=my_rules)(self.list_rules),
-            get(f"{ROOT}/who-can", opt=others)(self.who_can),
-            get(TOKENS, opt=needs("list", "tokens"))(self.list_tokens),
-            post(TOKENS, opt=needs("create", "tokens"))(self.create_token),
-            post(SIGNED_TOKENS, opt=needs("create", "signedtokens"))(self.create_signed_token),
-            post(
-                f"{SIGNED_TOKENS}/verify", status_code=_OK, opt=needs("get", "signedtokens/verify")
-            )(self.verify_signed_token),
-            delete(f"{TOKENS}/{{id:str}}", status_code=_OK, opt=one_token)(self.revoke_token),
-        ]
+    @get(ROOT, PUBLIC_ROUTE)
+    async def get_access(self) -> AccessStatus:
+        """Check whether access control is on."""
+        return await self._switch.status()
 
-    async def get_access(self, scope: Scope) -> ASGIApp:
-        """Return the state."""
-        read_query(scope, ())
-        return json_response(_OK, await self._switch.status())
+    @put(ROOT, needs("update", "access"), example={"is_on": False}, errors=STORE_ERRORS)
+    async def change_access(self, scope: Scope, body: AccessChange) -> AccessStatus:
+        """Turn access control on or off.
 
-    async def change_access(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Turn access control on or off."""
-        read_query(scope, ())
-        is_on = _changes.read(scope, body).is_on
-        if is_on == self._switch.is_on:
-            return json_response(_OK, await self._switch.status())
-        if is_on:
+        To turn it on, the request needs the token of an administrator in `Authorization`, which
+        proves that the token works.
+        """
+        if body.is_on and not self._switch.is_on:
             authorization = headers_of(scope).get(b"authorization", b"").decode("latin-1")
             set_user(scope, await self._switch.turn_on(authorization))
-        else:
+        elif not body.is_on and self._switch.is_on:
             await self._switch.turn_off(user_of(scope))
-        return json_response(_OK, await self._switch.status())
+        return await self._switch.status()
 
-    async def create_administrator(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Create the first token, before access control is on."""
-        read_query(scope, ())
-        wanted = _administrators.read(scope, body)
-        new = await self._switch.create_administrator(user_of(scope), wanted.user)
-        _name_token(scope, view_of(new.token))
-        warning = await self._switch.warning()
-        return json_response(_CREATED, AdministratorCreated(view_of(new.token), new.text, warning))
+    @post(
+        f"{ROOT}/init",
+        needs("create", "tokens"),
+        example={"user": "admin"},
+        status=201,
+        errors=(409, *STORE_ERRORS),
+    )
+    async def create_administrator(
+        self, scope: Scope, body: FirstAdministrator
+    ) -> AdministratorCreated:
+        """Create the first administrator's token.
 
-    async def get_user(self, scope: Scope) -> ASGIApp:
-        """Return who sends the request. The owner is known also without access control."""
-        read_query(scope, ())
-        return json_response(_OK, self._questions.identity(user_of(scope)))
+        409 if access control is on already.
+        """
+        created = await self._switch.create_administrator(user_of(scope), body.user)
+        view = view_of(created.token)
+        _audit_token(scope, view)
+        return AdministratorCreated(view, created.text, await self._switch.warning())
 
-    async def can_i(self, scope: Scope) -> ASGIApp:
-        """Return whether a user may do something."""
-        parameters = read_query(scope, (*ACTION, *USER))
-        user = self._questions.subject(user_of(scope), *_subject_in(parameters))
-        return json_response(_OK, await self._questions.can(user, _action_in(parameters)))
+    @get(f"{ROOT}/user", needs("create", "selfsubjectreviews", group="authentication.k8s.io"))
+    async def get_user(self, scope: Scope) -> Identity:
+        """Get the user who sends the request."""
+        return self._questions.identity(user_of(scope))
 
-    async def list_rules(self, scope: Scope) -> ASGIApp:
-        """Return all that a user may do."""
-        parameters = read_query(scope, ("namespace", *USER))
-        user = self._questions.subject(user_of(scope), *_subject_in(parameters))
-        rules = await self._questions.rules(user, parameters.get("namespace", ""))
-        return json_response(_OK, RuleList(list(rules)))
+    @get(
+        f"{ROOT}/can-i",
+        needs("create", "selfsubjectaccessreviews", group=_AUTHORIZATION_GROUP),
+        errors=STORE_ERRORS,
+    )
+    async def can_i(
+        self,
+        scope: Scope,
+        *,
+        verb: Verb = "",
+        resource: Resource = "",
+        api_group: ApiGroup = "",
+        namespace: Namespace = "",
+        name: ObjectName = "",
+        path: NonResourcePath = "",
+        user: UserName = "",
+        groups: Groups = "",
+    ) -> Decision:
+        """Check whether a user may do something.
 
-    async def who_can(self, scope: Scope) -> ASGIApp:
-        """Return who may do something."""
-        wanted = _action_in(read_query(scope, ACTION))
-        return json_response(_OK, AllowedList(await self._questions.who_can(wanted)))
+        Asking about another user needs the permission to create subjectaccessreviews.
+        """
+        subject = self._questions.subject(user_of(scope), user, _split_groups(groups))
+        permission = _permission(verb, resource, api_group, path)
+        return await self._questions.can(subject, Attributes(permission, namespace, name, path))
 
-    async def list_tokens(self, scope: Scope) -> ASGIApp:
-        """Read a page of tokens."""
-        parameters = read_query(scope, ("limit", "continue"))
-        limit = read_count(parameters, "limit")
-        page = await self._tokens.list(limit, parameters.get("continue", ""))
-        tokens = [view_of(token) for token in page.items]
-        return json_response(
-            _OK,
-            TokenList(
-                tokens, len(tokens), page.continue_token, page.unreadable, page.unreadable_names
-            ),
+    @get(
+        f"{ROOT}/rules",
+        needs("create", "selfsubjectrulesreviews", group=_AUTHORIZATION_GROUP),
+        errors=STORE_ERRORS,
+    )
+    async def list_rules(
+        self, scope: Scope, namespace: Namespace = "", user: UserName = "", groups: Groups = ""
+    ) -> RuleList:
+        """List the rules that apply to a user."""
+        subject = self._questions.subject(user_of(scope), user, _split_groups(groups))
+        return RuleList(list(await self._questions.rules(subject, namespace)))
+
+    @get(
+        f"{ROOT}/who-can",
+        needs("create", "subjectaccessreviews", group=_AUTHORIZATION_GROUP),
+        errors=STORE_ERRORS,
+    )
+    async def who_can(
+        self,
+        *,
+        verb: Verb = "",
+        resource: Resource = "",
+        api_group: ApiGroup = "",
+        namespace: Namespace = "",
+        name: ObjectName = "",
+        path: NonResourcePath = "",
+    ) -> AllowedList:
+        """List the subjects that may do something."""
+        permission = _permission(verb, resource, api_group, path)
+        return AllowedList(
+            await self._questions.who_can(Attributes(permission, namespace, name, path))
         )
 
-    async def create_token(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Create a token."""
-        read_query(scope, ())
-        draft = TokenDraft(**msgspec.structs.asdict(_creations.read(scope, body)))
-        new = await self._tokens.create(user_of(scope), draft)
-        info = view_of(new.token)
-        _name_token(scope, info)
-        return json_response(_CREATED, TokenCreated(info, new.text))
+    @get(f"{ROOT}/tokens", needs("list", "tokens"), errors=(410, *STORE_ERRORS))
+    async def list_tokens(self, limit: Limit = 0, continue_token: ContinueToken = "") -> TokenList:
+        """List the tokens."""
+        page = await self._tokens.list(limit, continue_token)
+        tokens = [view_of(token) for token in page.items]
+        return TokenList(
+            tokens, len(tokens), page.continue_token, page.unreadable, page.unreadable_names
+        )
 
-    async def create_signed_token(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Exchange the credential of the request for a signed token."""
-        read_query(scope, ())
-        draft = SignedTokenDraft(**msgspec.structs.asdict(_signed_creations.read(scope, body)))
+    @post(
+        f"{ROOT}/tokens",
+        needs("create", "tokens"),
+        example={"name": "ada", "note": "laptop", "expires_in_seconds": 7776000},
+        status=201,
+        errors=STORE_ERRORS,
+    )
+    async def create_token(self, scope: Scope, body: TokenCreation) -> TokenCreated:
+        """Create a token.
+
+        Only this response contains its secret. A token for another user needs the permission to
+        impersonate that user, one for an executor the permission to create it.
+        """
+        created = await self._tokens.create(
+            user_of(scope), TokenDraft(**msgspec.structs.asdict(body))
+        )
+        view = view_of(created.token)
+        _audit_token(scope, view)
+        return TokenCreated(view, created.text)
+
+    @post(
+        f"{ROOT}/signed-tokens",
+        needs("create", "signedtokens"),
+        example={"audience": "decube", "expires_in_seconds": 3600},
+        status=201,
+        errors=(409, *STORE_ERRORS),
+    )
+    async def create_signed_token(
+        self, scope: Scope, body: SignedTokenCreation
+    ) -> SignedTokenCreated:
+        """Exchange a credential for a short-lived token.
+
+        The token ends with the bearer token or client certificate of this request, also when that
+        is revoked. Another user than yourself needs the permission to impersonate it. 409 while
+        access control is off.
+        """
+        draft = SignedTokenDraft(**msgspec.structs.asdict(body))
         created = await self._signed_tokens.create(user_of(scope), draft)
-        _name_token(scope, created.info)
-        return json_response(_CREATED, created)
+        _audit_token(scope, created.info)
+        return created
 
-    async def verify_signed_token(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Check a signed token for the service that received it."""
-        read_query(scope, ())
-        received = _received.read(scope, body)
-        answer = await self._signed_tokens.verify(received.token, received.audience)
-        return json_response(_OK, answer)
+    @post(
+        f"{ROOT}/signed-tokens/verify",
+        needs("get", "signedtokens/verify"),
+        example={"token": "eyJhbGciOi...", "audience": "registry"},
+        errors=(409, *STORE_ERRORS),
+    )
+    async def verify_signed_token(self, body: ReceivedToken) -> Verification:
+        """Check a signed token that a service received.
 
-    async def revoke_token(self, scope: Scope) -> ASGIApp:
-        """Revoke a token."""
-        read_query(scope, ())
-        return json_response(_OK, Deleted(await self._tokens.revoke(scope["path_params"]["id"])))
+        `valid` is false with the reason if it is wrong, expired, revoked or for another audience.
+        409 while access control is off.
+        """
+        return await self._signed_tokens.verify(body.token, body.audience)
+
+    @delete(f"{ROOT}/tokens/{{id}}", needs("delete", "tokens", name="id"), errors=STORE_ERRORS)
+    async def revoke_token(self, token_id: TokenId) -> Deleted:
+        """Revoke a token.
+
+        All servers reject it within a second. `deleted` is false if it did not exist.
+        """
+        return Deleted(await self._tokens.revoke(token_id))
 
 
-def _name_token(scope: Scope, token: TokenView | SignedTokenView) -> None:
-    """Name a new token and its user in the audit log, where requests have the id as credential."""
+def _audit_token(scope: Scope, token: TokenView | SignedTokenView) -> None:
+    """Record the id and user of a new token in the audit log, where its requests show that id."""
     set_object(scope, f"{token.id} user/{token.user}")
 
 
-def _subject_in(parameters: Mapping[str, str]) -> tuple[str, tuple[str, ...]]:
-    groups = parameters.get("group", "").split(",")
-    return parameters.get("user", ""), tuple(group for group in groups if group)
+def _split_groups(groups: str) -> tuple[str, ...]:
+    return tuple(group for group in groups.split(",") if group)
 
 
-def _action_in(parameters: Mapping[str, str]) -> Attributes:
-    """Return the action that a query names. Raises `Invalid`."""
-    verb, path = parameters.get("verb", ""), parameters.get("path", "")
-    resource = parameters.get("resource", "")
+def _permission(verb: str, resource: str, api_group: str, path: str) -> Permission:
+    """Return the permission that an access review asks about. Raises `Invalid`."""
     if not verb:
         raise Invalid("verb is required, such as get or create", field="verb")
     if bool(resource) == bool(path):
         raise Invalid("give either a resource or a path", field="resource")
     # Roles can contain verbs that DeCube does not use.
-    permission = Permission(verb, resource, parameters.get("api_group", ""))  # type: ignore[arg-type]
-    return Attributes(permission, parameters.get("namespace", ""), parameters.get("name", ""), path)
+    return Permission(verb, resource, api_group)  # type: ignore[arg-type]

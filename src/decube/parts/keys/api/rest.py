@@ -1,95 +1,136 @@
-"""The routes of keys: `/api/v1/keys`, and `/api/v1/key` for one of them.
+"""The REST routes of raw keys: `/api/v1/keys`, and `/api/v1/key` for a single key.
 
-The key is a query parameter, because keys contain slashes and can be anything.
+The key is a query parameter, because keys can contain slashes and any other byte.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
 
-from litestar import delete, get, put
-from litestar.params import RawBody
-from litestar.types import ASGIApp, Scope
+import msgspec
+from litestar.types import Scope
+from msgspec import UNSET, UnsetType
 
 from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Invalid
 from decube.kit.go_base64 import decode_base64
-from decube.parts.keys.api.shapes import KeyFound, KeyList, KeyWrite
-from decube.parts.keys.types import info_of, view_of
+from decube.parts.keys.service import LIMIT_DEFAULT, LIMIT_MAX
+from decube.parts.keys.types import Encoding, KeyInfo, KeyView, info_of, view_of
 from decube.serving.rest.access import user_of
-from decube.serving.rest.bodies import BodyReader
+from decube.serving.rest.parameters import ContinueToken, Query, parse_count
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_count, read_query
-from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.responses import Deleted
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
+from decube.serving.rest.schemas import NON_EMPTY_STRING
 
 if TYPE_CHECKING:
-    from litestar.handlers import HTTPRouteHandler
-
     from decube.access.guard import Guard
     from decube.parts.keys.service import Keys
 
-KEYS: Final = "/api/v1/keys"
-KEY: Final = "/api/v1/key"
-_OK: Final = 200
-_writes = BodyReader(KeyWrite)
+Key = Annotated[
+    str,
+    Query(
+        r"The key. Bytes that cannot be printed are `\xNN`, and a backslash `\x5c`.",
+        required=True,
+        schema=NON_EMPTY_STRING,
+        example="greeting",
+    ),
+]
+Prefix = Annotated[str, Query("Only keys with this prefix, escaped like `key`.")]
+KeyLimit = Annotated[
+    int, Query(f"Maximum number of keys; 0 means {LIMIT_DEFAULT}.", maximum=LIMIT_MAX)
+]
+Revision = Annotated[
+    int,
+    Query(
+        "Read the store as it was at this revision; 0 means now.",
+        maximum=10**18 - 1,
+        parse=partial(parse_count, digits_max=18),
+    ),
+]
+
+
+class KeyList(msgspec.Struct, frozen=True, kw_only=True):
+    """A page of keys at one revision."""
+
+    keys: list[KeyInfo]
+    revision: int
+    continue_token: str = msgspec.field(name="continue")
+
+
+class KeyFound(msgspec.Struct, frozen=True):
+    """The response with one key."""
+
+    key: KeyView
+
+
+class KeyWrite(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The new value of a key, as text or in base64."""
+
+    value: str
+    encoding: Encoding | UnsetType = UNSET
 
 
 class KeyRoutes:
-    """Request handlers."""
+    """The handlers of the key routes."""
 
     def __init__(self, keys: Keys, guard: Guard) -> None:
         self._keys = keys
         self._guard = guard
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [
-            get(KEYS, opt=needs("list", "keys"))(self.list_keys),
-            get(KEY, opt=needs("get", "keys"))(self.get_key),
-            put(KEY, opt=needs("update", "keys"))(self.put_key),
-            delete(KEY, status_code=_OK, opt=needs("delete", "keys"))(self.delete_key),
-        ]
+    @get("/api/v1/keys", needs("list", "keys"), errors=(410, *STORE_ERRORS))
+    async def list_keys(
+        self,
+        scope: Scope,
+        *,
+        prefix: Prefix = "",
+        limit: KeyLimit = 0,
+        continue_token: ContinueToken = "",
+        revision: Revision = 0,
+    ) -> KeyList:
+        """List the keys of the store, without their values.
 
-    async def list_keys(self, scope: Scope) -> ASGIApp:
-        """Read a page of keys."""
-        parameters = read_query(scope, ("prefix", "limit", "continue", "revision"))
+        All pages show the same revision if you pass it. Without access control, only the owner of
+        the server sees keys below `/decube/`.
+        """
         page = await self._keys.list(
-            parameters.get("prefix", ""),
-            parameters.get("continue", ""),
-            read_count(parameters, "limit"),
-            read_count(parameters, "revision", digits_max=18),
-            sees_all=self._sees_all(scope),
+            prefix, continue_token, limit, revision, sees_all=self._may_read_internal_keys(scope)
         )
         keys = [info_of(kv) for kv in page.keys]
-        return json_response(_OK, KeyList(keys=keys, revision=page.revision, after=page.last))
+        return KeyList(keys=keys, revision=page.revision, continue_token=page.last)
 
-    async def get_key(self, scope: Scope) -> ASGIApp:
-        """Read a key."""
-        parameters = read_query(scope, ("key", "revision"))
-        found = await self._keys.get(
-            parameters.get("key", ""),
-            read_count(parameters, "revision", digits_max=18),
-            sees_all=self._sees_all(scope),
-        )
-        return json_response(_OK, KeyFound(view_of(found)))
+    @get("/api/v1/key", needs("get", "keys"), errors=(404, 410, *STORE_ERRORS))
+    async def get_key(self, scope: Scope, key: Key = "", revision: Revision = 0) -> KeyFound:
+        """Read a key.
 
-    async def put_key(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Write a key."""
-        key = read_query(scope, ("key",)).get("key", "")
-        written = await self._keys.put(key, _value_in(_writes.read(scope, body)))
-        return json_response(_OK, KeyFound(view_of(written)))
+        With `revision`, read an earlier version that is not compacted.
+        """
+        kv = await self._keys.get(key, revision, sees_all=self._may_read_internal_keys(scope))
+        return KeyFound(view_of(kv))
 
-    async def delete_key(self, scope: Scope) -> ASGIApp:
-        """Delete a key."""
-        key = read_query(scope, ("key",)).get("key", "")
-        return json_response(_OK, Deleted(await self._keys.delete(key)))
+    @put("/api/v1/key", needs("update", "keys"), example={"value": "hello"}, errors=STORE_ERRORS)
+    async def put_key(self, body: KeyWrite, key: Key = "") -> KeyFound:
+        """Write a key.
 
-    def _sees_all(self, scope: Scope) -> bool:
-        """Return whether the user may see the keys of the server's own objects."""
+        Keys below `/decube/` belong to the server's own objects and cannot be changed here.
+        """
+        return KeyFound(view_of(await self._keys.put(key, _decode_value(body))))
+
+    @delete("/api/v1/key", needs("delete", "keys"), errors=STORE_ERRORS)
+    async def delete_key(self, key: Key = "") -> Deleted:
+        """Delete a key.
+
+        Keys below `/decube/` belong to the server's own objects and cannot be changed here.
+        """
+        return Deleted(await self._keys.delete(key))
+
+    def _may_read_internal_keys(self, scope: Scope) -> bool:
+        """Return whether the user may read the keys below `/decube/`."""
         return self._guard.is_on or ADMINISTRATORS in user_of(scope).groups
 
 
-def _value_in(body: KeyWrite) -> bytes:
+def _decode_value(body: KeyWrite) -> bytes:
     if body.encoding != "base64":
         return body.value.encode()
     try:

@@ -1,16 +1,16 @@
-"""The routes of leases: `/api/v1/leases`, `/api/v1/leases/{id}` and `/api/v1/leases/{id}/renew`.
+"""The REST routes of leases, below `/api/v1/leases`.
 
-A lease has no ETag, because a renewal changes its time without a new version of the object.
+A lease has no ETag, because a renewal changes its expiry without a new resource version.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
-from litestar import delete, get, post
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
+from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
+from decube.model.names import SUBDOMAIN_LENGTH_MAX, SUBDOMAIN_PATTERN
 from decube.parts.leases.api.shapes import (
     LeaseCreation,
     LeaseFound,
@@ -18,97 +18,138 @@ from decube.parts.leases.api.shapes import (
     LeaseList,
     LeaseRenewal,
 )
-from decube.parts.leases.service import LeaseDraft
+from decube.parts.leases.service import ID_PATTERN, LeaseDraft
+from decube.parts.leases.types import HOLDER_LENGTH_MAX, TTL_S_DEFAULT
 from decube.serving.rest.access import set_object
-from decube.serving.rest.bodies import BodyReader
+from decube.serving.rest.parameters import (
+    ContinueToken,
+    Limit,
+    Path,
+    Query,
+    Schema,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_count, read_query
 from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, post
+from decube.serving.rest.schemas import (
+    ANNOTATIONS,
+    NON_EMPTY_STRING,
+    PRINTABLE,
+)
 
 if TYPE_CHECKING:
-    from litestar.handlers import HTTPRouteHandler
-
     from decube.parts.leases.service import Leases
 
-LIST_PATH = "/api/v1/leases"
-LEASE_PATH = "/api/v1/leases/{id:str}"
-RENEW_PATH = "/api/v1/leases/{id:str}/renew"
-LIST_PARAMETERS = ("holder", "name", "limit", "continue")
-
-_OK, _CREATED = 200, 201
-_creations = BodyReader(LeaseCreation)
-_renewals = BodyReader(LeaseRenewal)
+LeaseId = Annotated[
+    str, Path(f"The lease's id, like `{ID_PATTERN}`.", name="id", schema=NON_EMPTY_STRING)
+]
 
 
 class LeaseRoutes:
-    """Request handlers."""
+    """The handlers of the lease routes."""
 
     def __init__(self, leases: Leases) -> None:
         self._leases = leases
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [
-            get(LIST_PATH, opt=needs("list", "leases"))(self.list_leases),
-            post(LIST_PATH, opt=needs("create", "leases"))(self.create_lease),
-            get(LEASE_PATH, opt=needs("get", "leases", name="id"))(self.get_lease),
-            delete(LEASE_PATH, status_code=_OK, opt=needs("delete", "leases", name="id"))(
-                self.delete_lease
-            ),
-            post(RENEW_PATH, status_code=_OK, opt=needs("update", "leases", name="id"))(
-                self.renew_lease
-            ),
-        ]
+    @get("/api/v1/leases", needs("list", "leases"), errors=(410, *STORE_ERRORS))
+    async def list_leases(
+        self,
+        holder: Annotated[str, Query("Only leases of this holder.")] = "",
+        name: Annotated[str, Query("Only the lease with this name.")] = "",
+        limit: Limit = 0,
+        continue_token: ContinueToken = "",
+    ) -> LeaseList:
+        """List leases.
 
-    async def list_leases(self, scope: Scope) -> ASGIApp:
-        """Read a page of leases."""
-        parameters = read_query(scope, LIST_PARAMETERS)
+        All pages show the leases at one revision, without those that ended later. Pass `continue`
+        of each response until it is empty. A page can have fewer than `limit`.
+        """
         page = await self._leases.list(
-            holder=parameters.get("holder", ""),
-            name=parameters.get("name", ""),
-            limit=read_count(parameters, "limit"),
-            continue_token=parameters.get("continue", ""),
+            holder=holder, name=name, limit=limit, continue_token=continue_token
         )
-        return json_response(
-            _OK,
-            LeaseList(
-                page.leases,
-                len(page.leases),
-                page.resource_version,
-                page.continue_token,
-                page.unreadable,
-                page.unreadable_names,
-            ),
+        return LeaseList(
+            page.leases,
+            len(page.leases),
+            page.resource_version,
+            page.continue_token,
+            page.unreadable,
+            page.unreadable_names,
         )
 
-    async def create_lease(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Grant a lease; with 200 instead of 201 if the holder already had it."""
-        read_query(scope, ())
-        creation = _creations.read(scope, body)
+    @post(
+        "/api/v1/leases",
+        needs("create", "leases"),
+        example={"holder": "worker-1", "ttl_seconds": 60, "name": "leader"},
+        status=201,
+        other_statuses=(200,),
+        response=LeaseGranted,
+        errors=(409, *STORE_ERRORS),
+    )
+    async def create_lease(self, scope: Scope, body: LeaseCreation) -> ASGIApp:
+        """Grant a lease.
+
+        The lease is deleted `ttl_seconds` after it was granted or last renewed. Only one holder at
+        a time has the lease with a given `name`. Others get a 409 with `id`, `holder` and
+        `expires_at` in `details`. The same holder gets its own lease again, renewed, with 200
+        instead of 201. `fencing_token` is higher than that of each earlier lease, so that a
+        resource can reject writes of a former holder.
+        """
         draft = LeaseDraft(
-            holder=creation.holder,
-            ttl_seconds=creation.ttl_seconds,
-            metadata=creation.metadata,
-            name=creation.name,
+            holder=body.holder, ttl_seconds=body.ttl_seconds, metadata=body.metadata, name=body.name
         )
-        lease, resumed = await self._leases.create(draft)
+        lease, is_resumed = await self._leases.create(draft)
         set_object(scope, lease.id)
-        return json_response(_OK if resumed else _CREATED, LeaseGranted(lease))
+        return json_response(200 if is_resumed else 201, LeaseGranted(lease))
 
-    async def get_lease(self, scope: Scope) -> ASGIApp:
+    @get("/api/v1/leases/{id}", needs("get", "leases", name="id"), errors=(404, *STORE_ERRORS))
+    async def get_lease(self, lease_id: LeaseId) -> LeaseFound:
         """Read a lease."""
-        read_query(scope, ())
-        return json_response(_OK, LeaseFound(await self._leases.get(scope["path_params"]["id"])))
+        return LeaseFound(await self._leases.get(lease_id))
 
-    async def renew_lease(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Renew a lease; without a body for the same TTL."""
-        read_query(scope, ())
-        renewal = _renewals.read(scope, body) if body else LeaseRenewal()
-        lease = await self._leases.renew(scope["path_params"]["id"], renewal.ttl_seconds)
-        return json_response(_OK, LeaseGranted(lease))
+    @delete(
+        "/api/v1/leases/{id}", needs("delete", "leases", name="id"), errors=(409, *STORE_ERRORS)
+    )
+    async def delete_lease(self, lease_id: LeaseId) -> Deleted:
+        """Revoke a lease.
 
-    async def delete_lease(self, scope: Scope) -> ASGIApp:
-        """End a lease."""
-        read_query(scope, ())
-        deleted = await self._leases.delete(scope["path_params"]["id"])
-        return json_response(_OK, Deleted(deleted))
+        `deleted` is false if the lease did not exist.
+        """
+        return Deleted(await self._leases.delete(lease_id))
+
+    @post(
+        "/api/v1/leases/{id}/renew",
+        needs("update", "leases", name="id"),
+        example={"ttl_seconds": 60},
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def renew_lease(self, lease_id: LeaseId, body: LeaseRenewal | None) -> LeaseGranted:
+        """Renew a lease.
+
+        The TTL starts again, optionally with a new value. The id and fencing token stay. The body
+        can be empty. 404 if the lease has ended, and 409 if the TTL cannot change because other
+        keys are attached to the lease.
+        """
+        renewal = body or LeaseRenewal()
+        return LeaseGranted(await self._leases.renew(lease_id, renewal.ttl_seconds))
+
+
+def refine_schemas(schemas: dict[str, Schema]) -> None:
+    """Add the constraints that the types do not express to the OpenAPI schemas."""
+    ttl = {"anyOf": [{"const": 0}, {"minimum": TTL_S_MIN, "maximum": TTL_S_MAX}]}
+    creation = schemas["LeaseCreation"]
+    properties = creation["properties"]
+    properties["holder"] |= {
+        "pattern": f"^{PRINTABLE}+$",
+        "minLength": 1,
+        "maxLength": HOLDER_LENGTH_MAX,
+    }
+    properties["name"] |= {
+        "pattern": f"^({SUBDOMAIN_PATTERN.pattern})?$",
+        "maxLength": SUBDOMAIN_LENGTH_MAX,
+    }
+    properties["metadata"] |= ANNOTATIONS
+    properties["ttl_seconds"] |= {**ttl, "examples": [TTL_S_DEFAULT]}
+    schemas["LeaseRenewal"]["properties"]["ttl_seconds"] |= ttl
+    creation["required"] = ["holder"]
+    # The default "" is not valid, because the holder is required.
+    del properties["holder"]["default"]

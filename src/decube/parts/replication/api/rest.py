@@ -1,54 +1,49 @@
-"""The routes of replication: `/api/v1/replication`, and promotion and demotion below it."""
+"""The REST routes of replication: `/api/v1/replication`, and promotion and demotion below it."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
-from litestar import get, post
-from litestar.types import ASGIApp, Scope
-
+from decube.model.replication import ReplicationState
+from decube.serving.rest.parameters import (
+    Query,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_boolean, read_query
-from decube.serving.rest.responses import json_response
+from decube.serving.rest.routing import STORE_ERRORS, get, post
 
 if TYPE_CHECKING:
-    from litestar.handlers import HTTPRouteHandler
-
     from decube.parts.replication.service import Roles
 
-PATH = "/api/v1/replication"
-_OK = 200
+Force = Annotated[bool, Query("Promote a standby that lacks data, which is then lost.")]
 
 
 class ReplicationRoutes:
-    """Handlers over the replication service."""
+    """The handlers of the replication routes."""
 
     def __init__(self, replication: Roles) -> None:
         self._replication = replication
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return the route handlers."""
-        return [
-            get(PATH, opt=needs("get", "replication"))(self.state),
-            post(f"{PATH}/promote", status_code=_OK, opt=needs("update", "replication"))(
-                self.promote
-            ),
-            post(f"{PATH}/demote", status_code=_OK, opt=needs("update", "replication"))(
-                self.demote
-            ),
-        ]
+    @get("/api/v1/replication", needs("get", "replication"), errors=STORE_ERRORS)
+    async def get_replication(self) -> ReplicationState:
+        """Get the role of this server, and its peers."""
+        return await self._replication.state()
 
-    async def state(self, scope: Scope) -> ASGIApp:
-        """Return the state of this server and its peers."""
-        read_query(scope, ())
-        return json_response(_OK, await self._replication.state())
+    @post(
+        "/api/v1/replication/promote", needs("update", "replication"), errors=(409, *STORE_ERRORS)
+    )
+    async def promote(self, *, force: Force = False) -> ReplicationState:
+        """Make this standby the primary of a new term.
 
-    async def promote(self, scope: Scope) -> ASGIApp:
-        """Make this standby the primary."""
-        force = read_boolean(read_query(scope, ("force",)), "force")
-        return json_response(_OK, await self._replication.promote(force=force))
+        Writes that the old primary acknowledged but did not replicate are missing then. The old
+        primary keeps them in a file when it returns. 409 for a primary, and for a standby without a
+        copy of the data unless `force` is true.
+        """
+        return await self._replication.promote(force=force)
 
-    async def demote(self, scope: Scope) -> ASGIApp:
-        """Make this primary a standby."""
-        read_query(scope, ())
-        return json_response(_OK, await self._replication.demote())
+    @post("/api/v1/replication/demote", needs("update", "replication"), errors=(409, *STORE_ERRORS))
+    async def demote(self) -> ReplicationState:
+        """Make this primary a standby, which accepts no writes.
+
+        409 for a standby.
+        """
+        return await self._replication.demote()

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated, Final
 
-from litestar import delete, get, post, put
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import DecubeError, Unavailable
@@ -19,162 +17,226 @@ from decube.parts.snapshots.api.shapes import (
     SnapshotRestore,
     SnapshotRestored,
 )
-from decube.parts.snapshots.service import SnapshotDraft
+from decube.parts.snapshots.service import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, SnapshotDraft
+from decube.parts.snapshots.types import NAME_LENGTH_MAX, SnapshotProgress, SnapshotVerification
 from decube.serving.rest.access import set_object
-from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.connection import break_off
 from decube.serving.rest.errors import Problem
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.parameters import (
+    ContinueToken,
+    Path,
+    Query,
+    Schema,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_boolean, read_count, read_query
 from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
+from decube.serving.rest.schemas import (
+    ANNOTATIONS,
+    BINARY,
+    NON_EMPTY_STRING,
+    PRINTABLE,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from litestar.handlers import HTTPRouteHandler
     from litestar.types import Receive, Send
 
-    from decube.access.permissions import Verb
     from decube.model.recovery import Consequence
     from decube.parts.snapshots.service import Download, Snapshots
-    from decube.serving.rest.permissions import Needs
 
-LIST_PATH = "/api/v1/snapshots"
-SNAPSHOT_PATH = "/api/v1/snapshots/{id:str}"
-ARCHIVE_PATH = "/api/v1/snapshots/{id:str}/archive"
-LIST_PARAMETERS = ("limit", "continue")
-CREATE_PARAMETERS = ("wait",)
-STREAMED_SUFFIX = b"/archive"
-ARCHIVE_TYPES = ("application/octet-stream", "application/x-tar")
+STREAMED_SUFFIX: Final = b"/archive"
+ARCHIVE_TYPES: Final = ("application/octet-stream", "application/x-tar")
+_LOCATION_ERRORS: Final = (404, *STORE_ERRORS)
+_READ_ERRORS: Final = (422, *_LOCATION_ERRORS)
 
-_OK, _CREATED, _ACCEPTED, _UNSUPPORTED_MEDIA_TYPE = 200, 201, 202, 415
-_creations = BodyReader(SnapshotCreation)
-_restores = BodyReader(SnapshotRestore)
+SnapshotId = Annotated[
+    str,
+    Path(
+        "The snapshot's id, such as `snap-20260131T120000000Z-1f2e3d4c`, or its name if no other "
+        "snapshot has it.",
+        name="id",
+        schema=NON_EMPTY_STRING,
+    ),
+]
+SnapshotLimit = Annotated[
+    int,
+    Query(
+        f"Maximum number of snapshots on a page; 0 means {PAGE_LIMIT_DEFAULT}.",
+        maximum=PAGE_LIMIT_MAX,
+    ),
+]
+Wait = Annotated[bool, Query("Whether to wait until the snapshot is completed (the default).")]
 
 
 class SnapshotRoutes:
-    """The handlers over one snapshot service."""
+    """The handlers of the snapshot routes."""
 
     def __init__(self, snapshots: Snapshots) -> None:
         self._snapshots = snapshots
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [
-            get(LIST_PATH, opt=needs("list", "snapshots"))(self.list_snapshots),
-            post(LIST_PATH, opt=needs("create", "snapshots"))(self.create_snapshot),
-            get(SNAPSHOT_PATH, opt=_of_one("get"))(self.get_snapshot),
-            delete(SNAPSHOT_PATH, status_code=_OK, opt=_of_one("delete"))(self.delete_snapshot),
-            get(f"{SNAPSHOT_PATH}/status", opt=_of_one("get"))(self.get_status),
-            post(f"{SNAPSHOT_PATH}/verify", status_code=_OK, opt=_of_one("get", "verify"))(
-                self.verify_snapshot
-            ),
-            post(f"{SNAPSHOT_PATH}/restore", status_code=_OK, opt=_of_one("create", "restore"))(
-                self.restore_snapshot
-            ),
-            # An archive contains the whole store, also what its reader could not read otherwise.
-            get(ARCHIVE_PATH, opt=_of_one("get", "archive"))(self.get_archive),
-            put(ARCHIVE_PATH, status_code=_CREATED, opt=_of_one("create", "archive"))(
-                self.put_archive
-            ),
-        ]
+    @get("/api/v1/snapshots", needs("list", "snapshots"), errors=_LOCATION_ERRORS)
+    async def list_snapshots(
+        self, limit: SnapshotLimit = 0, continue_token: ContinueToken = ""
+    ) -> SnapshotList:
+        """List snapshots.
 
-    async def list_snapshots(self, scope: Scope) -> ASGIApp:
-        """Read a page of snapshots."""
-        parameters = read_query(scope, LIST_PARAMETERS)
-        page = await self._snapshots.list(
-            read_count(parameters, "limit"), parameters.get("continue", "")
-        )
-        snapshots = SnapshotList(
+        All snapshots in the location, the newest first, and those that this server is creating or
+        recently failed to create.
+        """
+        page = await self._snapshots.list(limit, continue_token)
+        return SnapshotList(
             page.snapshots, len(page.snapshots), page.continue_token, page.unreadable
         )
-        return json_response(_OK, snapshots)
 
-    async def create_snapshot(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Create a snapshot, and wait for it unless `wait=false`."""
-        parameters = read_query(scope, CREATE_PARAMETERS)
-        creation = _creations.read(scope, body) if body else SnapshotCreation()
+    @post(
+        "/api/v1/snapshots",
+        needs("create", "snapshots"),
+        example={"name": "before-upgrade", "metadata": {"by": "admin"}},
+        status=201,
+        other_statuses=(202,),
+        response=SnapshotCreated,
+        errors=(409, 410, *_LOCATION_ERRORS),
+    )
+    async def create_snapshot(
+        self, scope: Scope, body: SnapshotCreation | None, *, wait: Wait = True
+    ) -> ASGIApp:
+        """Create a snapshot.
+
+        A snapshot contains the store at one revision; writes continue. 409 while another one is
+        created. With `wait=false` the response is a 202 with the status `creating`: read the
+        snapshot by its id later. The creation continues if the client disconnects. With the backend
+        `etcd`, 410 if that revision was compacted: try again.
+        """
+        creation = body or SnapshotCreation()
         draft = SnapshotDraft(name=creation.name, metadata=creation.metadata)
-        if "wait" in parameters and not read_boolean(parameters, "wait"):
-            snapshot, _ = self._snapshots.begin(draft)
-            set_object(scope, snapshot.id)
-            return json_response(_ACCEPTED, SnapshotCreated(snapshot))
-        snapshot = await self._snapshots.create(draft)
+        snapshot = await self._snapshots.create(draft) if wait else self._snapshots.begin(draft)[0]
         set_object(scope, snapshot.id)
-        return json_response(_CREATED, SnapshotCreated(snapshot))
+        return json_response(201 if wait else 202, SnapshotCreated(snapshot))
 
-    async def get_snapshot(self, scope: Scope) -> ASGIApp:
+    @get("/api/v1/snapshots/{id}", needs("get", "snapshots", name="id"), errors=_READ_ERRORS)
+    async def get_snapshot(self, snapshot_id: SnapshotId) -> SnapshotFound:
         """Read a snapshot."""
-        read_query(scope, ())
-        return json_response(_OK, SnapshotFound(await self._snapshots.get(_id(scope))))
+        return SnapshotFound(await self._snapshots.get(snapshot_id))
 
-    async def delete_snapshot(self, scope: Scope) -> ASGIApp:
-        """Delete a snapshot."""
-        read_query(scope, ())
-        return json_response(_OK, Deleted(await self._snapshots.delete(_id(scope))))
+    @delete(
+        "/api/v1/snapshots/{id}",
+        needs("delete", "snapshots", name="id"),
+        errors=(409, *_LOCATION_ERRORS),
+    )
+    async def delete_snapshot(self, snapshot_id: SnapshotId) -> Deleted:
+        """Delete a snapshot with all its chunks.
 
-    async def get_status(self, scope: Scope) -> ASGIApp:
-        """Read the progress of a snapshot's activity."""
-        read_query(scope, ())
-        return json_response(_OK, await self._snapshots.progress(_id(scope)))
+        A missing snapshot is not an error. 409 while it is in use.
+        """
+        return Deleted(await self._snapshots.delete(snapshot_id))
 
-    async def verify_snapshot(self, scope: Scope) -> ASGIApp:
-        """Read a whole snapshot and check every hash."""
-        read_query(scope, ())
-        return json_response(_OK, await self._snapshots.verify(_id(scope)))
+    @get("/api/v1/snapshots/{id}/status", needs("get", "snapshots", name="id"), errors=_READ_ERRORS)
+    async def get_snapshot_status(self, snapshot_id: SnapshotId) -> SnapshotProgress:
+        """Read the progress of a creation, verification or restore."""
+        return await self._snapshots.progress(snapshot_id)
 
-    async def restore_snapshot(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Restore a snapshot in place, with all checks if there is no body."""
-        read_query(scope, ())
-        restore = _restores.read(scope, body) if body else SnapshotRestore()
-        if restore.dry_run:
+    @post(
+        "/api/v1/snapshots/{id}/verify",
+        needs("get", "snapshots/verify", name="id"),
+        errors=_LOCATION_ERRORS,
+    )
+    async def verify_snapshot(self, snapshot_id: SnapshotId) -> SnapshotVerification:
+        """Read a whole snapshot and check every hash.
+
+        For a damaged snapshot, `valid` is false.
+        """
+        return await self._snapshots.verify(snapshot_id)
+
+    @post(
+        "/api/v1/snapshots/{id}/restore",
+        needs("create", "snapshots/restore", name="id"),
+        example={"skip_hash_check": False},
+        errors=(409, *_LOCATION_ERRORS),
+    )
+    async def restore_snapshot(
+        self, snapshot_id: SnapshotId, body: SnapshotRestore | None
+    ) -> SnapshotRestored:
+        """Restore a snapshot in place.
+
+        The store then contains the data of the snapshot, at a revision above every earlier one.
+        Earlier revisions are compacted, and watches end. Nothing changes if the snapshot is damaged
+        (422 `damaged`) or cannot be decrypted (403), or with the backend `etcd` (400). An empty
+        body means all checks.
+        """
+        options = body or SnapshotRestore()
+        if options.dry_run:
             planned = await self._snapshots.preview(
-                _id(scope), skip_hash_check=restore.skip_hash_check
+                snapshot_id, skip_hash_check=options.skip_hash_check
             )
-            return json_response(_OK, SnapshotRestored("", consequences=tuple(planned)))
-        found: list[Consequence] = []
+            return SnapshotRestored("", consequences=tuple(planned))
+        consequences: list[Consequence] = []
         revision = await self._snapshots.restore(
-            _id(scope), skip_hash_check=restore.skip_hash_check, report=found.extend
+            snapshot_id, skip_hash_check=options.skip_hash_check, report=consequences.extend
         )
-        return json_response(_OK, SnapshotRestored(str(revision), consequences=tuple(found)))
+        return SnapshotRestored(str(revision), consequences=tuple(consequences))
 
-    async def get_archive(self, scope: Scope) -> ASGIApp:
-        """Stream a snapshot as a tar archive."""
-        read_query(scope, ())
-        return _ArchiveAnswer(await self._snapshots.download(_id(scope)))
+    # A permission of its own: an archive contains keys that its reader could not read otherwise.
+    @get(
+        "/api/v1/snapshots/{id}/archive",
+        needs("get", "snapshots/archive", name="id"),
+        response={"application/x-tar": BINARY},
+        errors=_READ_ERRORS,
+    )
+    async def download_snapshot(self, snapshot_id: SnapshotId) -> ASGIApp:
+        """Download a snapshot as a tar archive."""
+        return _ArchiveResponse(await self._snapshots.download(snapshot_id))
 
-    async def put_archive(self, scope: Scope) -> ASGIApp:
-        """Store the snapshot of an archive."""
-        read_query(scope, ())
-        _check_archive_type(scope)
-        return _ArchiveReader(self._snapshots)
+    @put(
+        "/api/v1/snapshots/{id}/archive",
+        needs("create", "snapshots/archive", name="id"),
+        binary_body=True,
+        status=201,
+        response=SnapshotCreated,
+        errors=(409, 415, *_READ_ERRORS),
+    )
+    async def upload_snapshot(self, scope: Scope, snapshot_id: SnapshotId) -> ASGIApp:
+        """Upload a snapshot that was downloaded.
+
+        Every size and hash is checked. 409 if the snapshot exists. Needs the id.
+        """
+        _validate_archive_type(scope)
+
+        async def store_while_receiving(scope: Scope, receive: Receive, send: Send) -> None:
+            snapshot = await self._snapshots.upload(snapshot_id, _body_chunks(receive))
+            await json_response(201, SnapshotCreated(snapshot))(scope, receive, send)
+
+        return store_while_receiving
 
 
-class _ArchiveAnswer:
+class _ArchiveResponse:
     """Streams an archive until the client disconnects.
 
-    An error after the first byte breaks off the connection; the route `status` has the reason.
+    An error after the first byte aborts the connection; the route `status` has the reason.
     """
 
     def __init__(self, download: Download) -> None:
         self._download = download
-        self._has_begun = False
+        self._has_started = False
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        gone = asyncio.create_task(_wait_until_gone(receive), name="archive-client-gone")
+        disconnect = asyncio.create_task(
+            _wait_for_disconnect(receive), name="archive-client-disconnect"
+        )
         try:
-            await self._stream(send, gone)
+            await self._stream(send, disconnect)
         except DecubeError:
-            if not self._has_begun:
+            if not self._has_started:
                 raise
             break_off(scope)
-            await gone
+            await disconnect
         finally:
-            gone.cancel()
-            await asyncio.gather(gone, return_exceptions=True)
+            disconnect.cancel()
+            await asyncio.gather(disconnect, return_exceptions=True)
 
-    async def _stream(self, send: Send, gone: asyncio.Task[None]) -> None:
+    async def _stream(self, send: Send, disconnect: asyncio.Task[None]) -> None:
         download = self._download
         name = f'attachment; filename="{download.id}.tar"'.encode()
         headers = [
@@ -182,37 +244,25 @@ class _ArchiveAnswer:
             (b"content-length", b"%d" % download.size_bytes),
             (b"content-disposition", name),
         ]
-        async with aclosing(download.content) as pieces:
-            # An error before the first piece still gets a normal response.
-            first = await anext(pieces)
-            self._has_begun = True
-            await send({"type": "http.response.start", "status": _OK, "headers": headers})
+        async with aclosing(download.content) as chunks:
+            # An error before the first chunk still gets a normal response.
+            first = await anext(chunks)
+            self._has_started = True
+            await send({"type": "http.response.start", "status": 200, "headers": headers})
             await send({"type": "http.response.body", "body": first, "more_body": True})
-            async for piece in pieces:
-                if gone.done():
+            async for chunk in chunks:
+                if disconnect.done():
                     break
-                await send({"type": "http.response.body", "body": piece, "more_body": True})
+                await send({"type": "http.response.body", "body": chunk, "more_body": True})
         await send({"type": "http.response.body", "body": b"", "more_body": False})
 
 
-class _ArchiveReader:
-    """Stores an archive of any size while it arrives."""
-
-    def __init__(self, snapshots: Snapshots) -> None:
-        self._snapshots = snapshots
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        snapshot_id = _id(scope)
-        snapshot = await self._snapshots.upload(snapshot_id, _body(receive))
-        await json_response(_CREATED, SnapshotCreated(snapshot))(scope, receive, send)
-
-
-async def _wait_until_gone(receive: Receive) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass
 
 
-async def _body(receive: Receive) -> AsyncIterator[bytes]:
+async def _body_chunks(receive: Receive) -> AsyncIterator[bytes]:
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":
@@ -223,21 +273,19 @@ async def _body(receive: Receive) -> AsyncIterator[bytes]:
                 return
 
 
-def _check_archive_type(scope: Scope) -> None:
-    given = headers_of(scope).get(b"content-type", b"").decode("latin-1")
-    if given.partition(";")[0].strip().lower() in ARCHIVE_TYPES:
+def _validate_archive_type(scope: Scope) -> None:
+    content_type = headers_of(scope).get(b"content-type", b"").decode("latin-1")
+    if content_type.partition(";")[0].strip().lower() in ARCHIVE_TYPES:
         return
     raise Problem(
-        _UNSUPPORTED_MEDIA_TYPE,
+        415,
         "unsupported_media_type",
         f"the content-type of an archive is {' or '.join(ARCHIVE_TYPES)}",
     )
 
 
-def _of_one(verb: Verb, action: str = "") -> dict[str, Needs]:
-    return needs(verb, f"snapshots/{action}" if action else "snapshots", name="id")
-
-
-def _id(scope: Scope) -> str:
-    snapshot_id: str = scope["path_params"]["id"]
-    return snapshot_id
+def refine_schemas(schemas: dict[str, Schema]) -> None:
+    """Add the constraints that the types do not express to the OpenAPI schemas."""
+    properties = schemas["SnapshotCreation"]["properties"]
+    properties["name"] |= {"pattern": f"^{PRINTABLE}*$", "maxLength": NAME_LENGTH_MAX}
+    properties["metadata"] |= ANNOTATIONS

@@ -11,42 +11,44 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
-from litestar import get
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import DecubeError
+from decube.parts.web.live import ChangedLine, StateLine
 from decube.serving.rest.interruption import until_over
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_query
 from decube.serving.rest.responses import NDJSON, STREAMED
+from decube.serving.rest.routing import get
 
 if TYPE_CHECKING:
-    from litestar.handlers import HTTPRouteHandler
     from litestar.types import Receive, Send
 
     from decube.parts.web.live import Live
     from decube.serving.rest.routes import RestStreams
 
-PATH: Final = "/api/v1/live"
 _HEADERS: Final = (NDJSON, (b"cache-control", b"no-store"), STREAMED)
 _encode_lines = msgspec.json.Encoder().encode_lines
 _log = structlog.get_logger("decube.api.rest")
 
 
 class LiveRoutes:
-    """The request handler."""
+    """The handler of the stream that keeps the web page up to date."""
 
     def __init__(self, live: Live, streams: RestStreams) -> None:
         self._live = live
         self._streams = streams
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [get(PATH, opt=needs("get", "nodeinfo"))(self.follow)]
+    @get(
+        "/api/v1/live",
+        needs("get", "nodeinfo"),
+        response={"application/x-ndjson": {"anyOf": [StateLine, ChangedLine]}},
+    )
+    async def follow_server(self) -> ASGIApp:
+        """Follow the state of the server, and which lists changed.
 
-    async def follow(self, scope: Scope) -> ASGIApp:
-        """Follow the state of the server."""
-        read_query(scope, ())
+        An endless stream of JSON lines: `STATE` at most once a second, and `CHANGED` with the names
+        of the lists to read again.
+        """
         return self._stream
 
     async def _stream(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002

@@ -1,78 +1,83 @@
 """The routes for a sign-in at an identity provider.
 
-The page asks for its address, goes there, and brings the provider's code back.
+This is the authorization code flow of OpenID Connect: the page gets the authorization URL,
+redirects there, and returns with the code.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from litestar import get, post
-from litestar.params import RawBody
-from litestar.types import ASGIApp, Scope
+from litestar.types import Scope
 
 from decube.kit.errors import Denied, NotFound
 from decube.parts.web.api.shapes import WebSessionCreated
-from decube.parts.web.types import IdentityProvider, ProviderList, SignInReturn, SignInStart
-from decube.serving.rest.bodies import BodyReader
+from decube.parts.web.types import (
+    IdentityProvider,
+    ProviderList,
+    SignInReturn,
+    SignInStart,
+    SignInStarted,
+)
 from decube.serving.rest.clients import address_of
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE
-from decube.serving.rest.queries import read_query
-from decube.serving.rest.responses import json_response
+from decube.serving.rest.routing import get, post
 
 if TYPE_CHECKING:
-    from litestar.handlers import HTTPRouteHandler
-
     from decube.parts.web.sign_ins import SignIns
 
-PROVIDERS: Final = "/api/v1/web/providers"
-SIGN_INS: Final = "/api/v1/web/sign-ins"
-RETURNS: Final = "/api/v1/web/sign-ins/return"
-_OK, _CREATED = 200, 201
-_starts, _returns = BodyReader(SignInStart), BodyReader(SignInReturn)
+_EXAMPLE: Final = {"issuer": "https://login.example.com", "page": "http://localhost:8080/"}
 
 
 class SignInRoutes:
-    """Request handlers. `sign_ins` is None if the server trusts no provider."""
+    """The handlers of the sign-in. `sign_ins` is None if the server trusts no provider."""
 
     def __init__(self, sign_ins: SignIns | None) -> None:
         self._sign_ins = sign_ins
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [
-            get(PROVIDERS, opt=PUBLIC_ROUTE)(self.providers),
-            post(SIGN_INS, opt=PUBLIC_ROUTE)(self.start),
-            post(RETURNS, opt=PUBLIC_ROUTE)(self.finish),
-        ]
+    @get("/api/v1/web/providers", PUBLIC_ROUTE)
+    async def list_identity_providers(self) -> ProviderList:
+        """List the identity providers at which users of the page can sign in."""
+        providers = self._sign_ins.providers if self._sign_ins is not None else ()
+        return ProviderList(
+            providers=[
+                IdentityProvider(issuer=provider.issuer.url, name=provider.name)
+                for provider in providers
+            ]
+        )
 
-    async def providers(self, scope: Scope) -> ASGIApp:
-        """Return where users can sign in."""
-        read_query(scope, ())
-        found = self._sign_ins.providers if self._sign_ins is not None else ()
-        listed = [IdentityProvider(issuer=one.issuer.url, name=one.name) for one in found]
-        return json_response(_OK, ProviderList(providers=listed))
+    @post("/api/v1/web/sign-ins", PUBLIC_ROUTE, example=_EXAMPLE, status=201, errors=(404, 503))
+    async def start_sign_in(self, scope: Scope, body: SignInStart) -> SignInStarted:
+        """Get the authorization URL of an identity provider for a new sign-in.
 
-    async def start(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Return the address of the provider for a new sign-in."""
-        read_query(scope, ())
-        wanted = _starts.read(scope, body)
+        `page` is the URL of the web page, which must be registered at the provider. 404 if the
+        issuer is not in the list, 503 if it cannot be reached.
+        """
         origin = headers_of(scope).get(b"origin", b"").decode("latin-1")
-        # A page of another origin must not send users back to itself.
-        if origin and not wanted.page.startswith(f"{origin}/"):
+        # The redirect URI must have the origin of the requesting page.
+        if origin and not body.page.startswith(f"{origin}/"):
             raise Denied("page is not the address of the page that asks")
-        return json_response(_CREATED, await self._known().start(wanted.issuer, wanted.page))
+        return await self._require_sign_ins().start(body.issuer, body.page)
 
-    async def finish(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Exchange the provider's code for the token of a session."""
-        read_query(scope, ())
-        returned = _returns.read(scope, body)
-        opened = await self._known().finish(returned, address_of(scope))
-        created = WebSessionCreated(token=opened.token, expires_in_seconds=opened.expires_in_s)
-        return json_response(_CREATED, created)
+    @post(
+        "/api/v1/web/sign-ins/return",
+        PUBLIC_ROUTE,
+        example={
+            **_EXAMPLE,
+            "code": "the code in the address",
+            "nonce": "as returned at the start",
+            "verifier": "as returned at the start",
+        },
+        status=201,
+        errors=(404, 409, 429, 503),
+    )
+    async def finish_sign_in(self, scope: Scope, body: SignInReturn) -> WebSessionCreated:
+        """Exchange the code of an identity provider for the token of a session."""
+        session = await self._require_sign_ins().finish(body, address_of(scope))
+        return WebSessionCreated(token=session.token, expires_in_seconds=session.expires_in_s)
 
-    def _known(self) -> SignIns:
+    def _require_sign_ins(self) -> SignIns:
         if self._sign_ins is None:
             raise NotFound("the web page has no sign-in at an identity provider")
         return self._sign_ins

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.jobs import protocol
 from decube.parts.jobs.api.rest import executors
 from decube.parts.jobs.types import Retries, Task
-from decube.serving.rest.operations import (
-    BODY_ERRORS,
-    STORE_ERRORS,
-    Operation,
-    Schema,
-    json_of,
-)
+from decube.serving.rest.operations import BODY_ERRORS, Operation, json_of
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
+from decube.serving.rest.routing import STORE_ERRORS
+
+if TYPE_CHECKING:
+    from decube.serving.rest.parameters import Schema
 
 _NAME: Final[Schema] = {
     "name": "name",

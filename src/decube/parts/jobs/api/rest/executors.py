@@ -14,8 +14,8 @@ from decube.parts.jobs.protocol import Registration, Reports, Runtime, WorkReque
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.connection import is_gone
 from decube.serving.rest.direct import IS_DIRECT
+from decube.serving.rest.parameters import read_query
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_query
 from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from decube.model import labels
 from decube.parts.jobs.api.rest import jobs
 from decube.parts.jobs.definitions.validation import VARIABLE_LENGTH_MAX
-from decube.serving.rest.operations import (
-    BODY_ERRORS,
-    STORE_ERRORS,
-    Operation,
-    Schema,
-    json_of,
-    map_of,
-)
+from decube.serving.rest.operations import BODY_ERRORS, Operation, json_of
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
+from decube.serving.rest.routing import STORE_ERRORS
+from decube.serving.rest.schemas import label_map
+
+if TYPE_CHECKING:
+    from decube.serving.rest.parameters import Schema
 
 _JOB: Final = "hello"
 """Name of the job in the examples, which work one after another."""
@@ -106,7 +104,7 @@ def _add_rules(schemas: dict[str, Schema], annotations: Schema) -> None:  # noqa
     """Add the rules that the types do not express."""
     value = {"pattern": f"^{labels.VALUE_PATTERN}$", "maxLength": labels.NAME_LENGTH_MAX}
     schemas["JobName"] = {"type": "string", "minLength": 1, **value}
-    schemas["JobBody"]["properties"]["labels"] |= map_of({"type": "string", **value})
+    schemas["JobBody"]["properties"]["labels"] |= label_map({"type": "string", **value})
     variable = {"pattern": "^[A-Za-z_][A-Za-z0-9_]*$", "maxLength": VARIABLE_LENGTH_MAX}
     for shape in ("JobParameter", "JobSecretName"):
         schemas[shape]["properties"]["name"] |= variable

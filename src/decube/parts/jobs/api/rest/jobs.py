@@ -31,8 +31,9 @@ from decube.serving.rest.access import set_object
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.conditional_writes import read_condition
 from decube.serving.rest.conditions import CHECKS_CONDITIONS
+from decube.serving.rest.parameters import read_query
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_count, read_query
+from decube.serving.rest.queries import read_count
 from decube.serving.rest.responses import Deleted, Header, json_response
 
 JOBS_PATH: Final = "/api/v1/jobs"

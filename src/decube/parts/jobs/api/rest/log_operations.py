@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.jobs.api.rest.logs import LogAppended
 from decube.parts.jobs.protocol import LogAppends, LogOutcomes
-from decube.serving.rest.operations import (
-    BODY_ERRORS,
-    STORE_ERRORS,
-    Operation,
-    Schema,
-    json_of,
-)
+from decube.serving.rest.operations import BODY_ERRORS, Operation, json_of
 from decube.serving.rest.routes import Description
+from decube.serving.rest.routing import STORE_ERRORS
+
+if TYPE_CHECKING:
+    from decube.serving.rest.parameters import Schema
 
 _PATH: Final = "/api/v1/runs/{id}/log"
 _TEXT: Final[Schema] = {"type": "string", "format": "binary"}

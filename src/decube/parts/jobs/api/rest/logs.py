@@ -30,8 +30,9 @@ from decube.parts.jobs.runs.ids import check_run_id
 from decube.serving.rest.access import user_of
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.parameters import read_query
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_boolean, read_query
+from decube.serving.rest.queries import read_boolean
 from decube.serving.rest.responses import Response, json_response
 from decube.serving.rest.websocket import is_websocket
 

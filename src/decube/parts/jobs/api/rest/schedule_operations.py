@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.jobs.api.rest import schedules
 from decube.parts.jobs.api.rest.schedules import NEXT_TIMES_MAX
 from decube.parts.jobs.schedules.service import ScheduleChange
-from decube.serving.rest.operations import BODY_ERRORS, STORE_ERRORS, Operation, Schema, json_of
+from decube.serving.rest.operations import BODY_ERRORS, Operation, json_of
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
+from decube.serving.rest.routing import STORE_ERRORS
+
+if TYPE_CHECKING:
+    from decube.serving.rest.parameters import Schema
 
 _ROOT: Final = "/api/v1/schedules"
 _ONE: Final = f"{_ROOT}/{{name}}"

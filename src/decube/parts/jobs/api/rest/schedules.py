@@ -15,8 +15,9 @@ from decube.parts.jobs.schedules.service import ScheduleChange
 from decube.parts.jobs.schedules.types import Overlap
 from decube.serving.rest.access import set_object
 from decube.serving.rest.bodies import BodyReader
+from decube.serving.rest.parameters import read_query
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_count, read_query
+from decube.serving.rest.queries import read_count
 from decube.serving.rest.responses import Deleted, json_response
 
 if TYPE_CHECKING:

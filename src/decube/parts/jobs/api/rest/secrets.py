@@ -11,17 +11,12 @@ from litestar.types import ASGIApp, Scope
 
 from decube.parts.jobs.api.rest.job_operations import JOB_NAME
 from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.operations import (
-    BODY_ERRORS,
-    STORE_ERRORS,
-    Operation,
-    Schema,
-    json_of,
-)
+from decube.serving.rest.operations import BODY_ERRORS, Operation, json_of
+from decube.serving.rest.parameters import Schema, read_query
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_query
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routes import Description
+from decube.serving.rest.routing import STORE_ERRORS
 
 if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler

@@ -1,0 +1,139 @@
+"""Path and query parameters of REST routes: their declaration and their parsing.
+
+A handler declares a parameter in its signature, with `Annotated`:
+
+    holder: Annotated[str, Query("Only leases of this holder.")] = ""
+
+The type is `str`, `int` (not negative) or `bool`; add `| None` to detect an absent parameter. An
+unknown or repeated query parameter is rejected. Spaces around a value are ignored.
+"""
+
+from __future__ import annotations
+
+import difflib
+from dataclasses import KW_ONLY, dataclass
+from typing import TYPE_CHECKING, Annotated, Any, Final
+from urllib.parse import parse_qsl
+
+from decube.kit.errors import Invalid
+from decube.model.names import shown
+from decube.objects.listing import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Mapping, Sequence
+
+    from litestar.types import Scope
+
+Schema = dict[str, Any]
+"""A JSON schema. A class within it stands for a reference to the schema of that class."""
+
+_PARAMETERS_MAX: Final = 32
+_NO_PARAMETERS: Final[Mapping[str, str]] = {}
+_BOOLEANS: Final = {
+    **dict.fromkeys(("true", "1", "yes", "on", "t", "y"), True),
+    **dict.fromkeys(("false", "0", "no", "off", "f", "n"), False),
+}
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Parameter:
+    """The declaration of a parameter. Use `Path` or `Query`.
+
+    `name` is the name in the URL, if the Python name differs. `schema` replaces the schema that the
+    type implies, and `parse(name, value)` replaces its parser. `maximum`, `required` and `schema`
+    only appear in the OpenAPI document: the service behind the handler validates values.
+    """
+
+    description: str = ""
+    _: KW_ONLY
+    name: str = ""
+    schema: Schema | None = None
+    maximum: int | None = None
+    required: bool = False
+    example: str = ""
+    parse: Callable[[str, str], object] | None = None
+
+
+class Path(Parameter):
+    """A parameter in the path."""
+
+
+class Query(Parameter):
+    """A parameter in the query string."""
+
+
+Limit = Annotated[
+    int,
+    Query(
+        f"Maximum number of objects on a page; 0 means {PAGE_LIMIT_DEFAULT}.",
+        maximum=PAGE_LIMIT_MAX,
+    ),
+]
+ContinueToken = Annotated[
+    str, Query("Token from the previous page. Repeat its other parameters.", name="continue")
+]
+LabelSelector = Annotated[
+    str, Query("A selector in Kubernetes' grammar: `tier=web,env in (a,b),!gpu`.")
+]
+RESOURCE_VERSION_SCHEMA: Final[Schema] = {"$ref": "#/components/schemas/ResourceVersion"}
+ExpectedVersion = Annotated[
+    str,
+    Query(
+        "Write only if the object is at this version.",
+        name="resource_version",
+        schema=RESOURCE_VERSION_SCHEMA,
+    ),
+]
+
+
+def read_query(scope: Scope, allowed: Collection[str]) -> Mapping[str, str]:
+    """Return the query parameters by name. Raises `Invalid` if one is unknown or repeated."""
+    query_string = scope["query_string"]
+    if not query_string:
+        return _NO_PARAMETERS
+    try:
+        pairs = parse_qsl(
+            query_string.decode("latin-1"), keep_blank_values=True, max_num_fields=_PARAMETERS_MAX
+        )
+    except ValueError as error:
+        raise Invalid(f"more than {_PARAMETERS_MAX} query parameters") from error
+    parameters: dict[str, str] = {}
+    for name, value in pairs:
+        if name not in allowed:
+            hint = spelling_hint(name, tuple(allowed))
+            raise Invalid(f"unknown query parameter {shown(name)}: {hint}", field=name)
+        if name in parameters:
+            raise Invalid(f"query parameter {name} is given twice", field=name)
+        parameters[name] = value.strip()
+    return parameters
+
+
+def is_false(value: str) -> bool:
+    """Return whether `parse_boolean` parses a value as false."""
+    return _BOOLEANS.get(value.strip().lower()) is False
+
+
+def parse_boolean(name: str, value: str) -> bool:
+    """Parse a boolean in any common spelling, like `true`, `True`, `1` or `yes`."""
+    parsed = _BOOLEANS.get(value.lower())
+    if parsed is None:
+        reason = f"{shown(value)} is neither true nor false" if value else "has no value"
+        raise Invalid(f"{name} {reason}: write {name}=true or {name}=false", field=name)
+    return parsed
+
+
+def parse_count(name: str, value: str, *, digits_max: int = 9) -> int:
+    """Parse an unsigned decimal integer."""
+    if not (value.isascii() and value.isdigit() and len(value) <= digits_max):
+        raise Invalid(f"{name} {shown(value)} is not a count", field=name)
+    return int(value)
+
+
+def spelling_hint(unknown: str, valid_names: Sequence[str]) -> str:
+    """Suggest the valid name that is closest to a misspelled one, or else list all of them."""
+    # A comparison takes time in proportion to the name, which can be a whole request body.
+    is_comparable = len(unknown) <= 2 * max(map(len, valid_names), default=0)
+    closest = difflib.get_close_matches(unknown, valid_names, n=1) if is_comparable else []
+    if closest:
+        return f"did you mean {closest[0]}?"
+    return f"known are {', '.join(valid_names) or 'none'}"

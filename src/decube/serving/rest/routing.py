@@ -1,0 +1,215 @@
+"""Declares REST routes. Everything about a route stands in one place, at its handler.
+
+    @post("/api/v1/leases/{id}/renew", needs("update", "leases", name="id"), errors=(404,))
+    async def renew_lease(self, lease_id: LeaseId, body: LeaseRenewal) -> LeaseGranted:
+        '''Renew a lease.'''
+
+The signature tells how to parse a request, as in FastAPI:
+
+* `scope` receives the ASGI scope.
+* `body` receives the JSON body as a struct, or the raw body as `bytes`. With `| None`, an empty
+  body is allowed.
+* Each other argument is a path or query parameter; see `parameters`.
+* A returned struct is sent as JSON. For other responses, return an ASGI application.
+
+The OpenAPI document is derived from the same declaration: the operation id from the name of the
+handler, summary and description from its docstring, and the schemas from its types.
+"""
+
+from __future__ import annotations
+
+from dataclasses import KW_ONLY, dataclass
+from functools import partial
+from types import NoneType, UnionType
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Any,
+    Final,
+    NamedTuple,
+    TypeVar,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+
+import msgspec
+
+from decube.kit.errors import require
+from decube.serving.rest.bodies import BodyReader
+from decube.serving.rest.parameters import (
+    Parameter,
+    Path,
+    Query,
+    parse_boolean,
+    parse_count,
+    read_query,
+)
+from decube.serving.rest.responses import json_response
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator, Mapping
+
+    from litestar.types import ASGIApp, Scope
+
+    from decube.serving.rest.parameters import Schema
+    from decube.serving.rest.permissions import Needs
+
+    Handler = Callable[..., Awaitable[msgspec.Struct | ASGIApp]]
+
+H = TypeVar("H", bound="Handler")
+
+STORE_ERRORS: Final = (429, 503)
+"""The error statuses of every route that uses the store."""
+
+_ROUTES_ATTRIBUTE: Final = "__routes__"
+_PARSERS: Final[Mapping[type, Callable[[str, str], object]]] = {
+    str: lambda _, value: value,
+    bool: parse_boolean,
+    int: parse_count,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """The declaration of a route: a decorator, created by `get`, `post`, `put` or `delete`."""
+
+    method: str
+    path: str
+    """With parameters like `{id}`; `{file:path}` also matches slashes."""
+    needs: Mapping[str, Needs]
+    _: KW_ONLY
+    status: int = 200
+    other_statuses: tuple[int, ...] = ()
+    """Further statuses with the same content as `status`."""
+    errors: tuple[int, ...] = ()
+    """Error statuses, apart from those of all routes, of JSON bodies and of preconditions."""
+    response: type | Mapping[str, type | Schema] | None = None
+    """For a handler that returns an application: the JSON type, or the schemas by media type."""
+    example: Mapping[str, object] | None = None
+    """A JSON body that works when it is sent unchanged. The page `/docs` offers it."""
+    binary_body: bool = False
+    """Whether the request body is `application/octet-stream`."""
+    etag: bool = False
+    """Whether the response has an ETag."""
+    conditional: bool = False
+    """Whether the handler of a write evaluates `If-Match` and `If-None-Match`."""
+    fast_path: bool = False
+    """Whether to serve this POST route without Litestar where possible."""
+    operation_id: str = ""
+    """By default the name of the handler, in camel case."""
+    documented: bool = True
+    """Whether the OpenAPI document contains the route."""
+    ignores_query: bool = False
+    """Whether to skip parsing the query string, so that any parameter is accepted."""
+
+    def __call__(self, handler: H) -> H:
+        """Declare that a method handles this route. Decorators can be stacked."""
+        setattr(handler, _ROUTES_ATTRIBUTE, (self, *getattr(handler, _ROUTES_ATTRIBUTE, ())))
+        return handler
+
+    def bind(self, handler: Handler, **fixed_arguments: object) -> Endpoint:
+        """Return the endpoint of a route that is built at run time, such as one for each kind."""
+        return Endpoint(self, handler, fixed_arguments)
+
+
+get: Final = partial(Route, "GET")
+post: Final = partial(Route, "POST")
+put: Final = partial(Route, "PUT")
+delete: Final = partial(Route, "DELETE")
+
+
+class Argument(NamedTuple):
+    """An argument of a handler that receives a path or query parameter."""
+
+    keyword: str
+    name: str
+    """The name in the URL."""
+    type: type
+    parameter: Parameter
+
+
+class Endpoint:
+    """A route with its handler. It parses requests as the handler's signature declares."""
+
+    def __init__(
+        self, route: Route, handler: Handler, fixed_arguments: Mapping[str, object]
+    ) -> None:
+        self.route = route
+        self.handler = handler
+        self._fixed_arguments = fixed_arguments
+        hints = get_type_hints(handler, include_extras=True)
+        self.return_type: Any = hints.pop("return")
+        self._takes_scope = hints.pop("scope", None) is not None
+        body_hint = hints.pop("body", None)
+        self.body_type: Any = _without_none(body_hint)
+        self.is_body_optional = self.body_type is not body_hint
+        has_json_body = self.body_type not in (None, bytes)
+        self._body_reader = BodyReader(self.body_type) if has_json_body else None
+        self.arguments = [
+            _argument(route, keyword, hint)
+            for keyword, hint in hints.items()
+            if keyword not in fixed_arguments
+        ]
+        self._path_keywords: dict[str, str] = {}
+        self._query_parsers: dict[str, tuple[str, Callable[[str, str], object]]] = {}
+        for keyword, name, value_type, parameter in self.arguments:
+            if isinstance(parameter, Path):
+                self._path_keywords[name] = keyword
+            else:
+                self._query_parsers[name] = (keyword, parameter.parse or _PARSERS[value_type])
+
+    async def handle(self, scope: Scope, body: bytes = b"") -> ASGIApp:
+        """Parse a request, call the handler, and return its response."""
+        arguments = dict(self._fixed_arguments)
+        if self._takes_scope:
+            arguments["scope"] = scope
+        for name, keyword in self._path_keywords.items():
+            arguments[keyword] = scope["path_params"][name]
+        if not self.route.ignores_query:
+            for name, value in read_query(scope, self._query_parsers).items():
+                keyword, parse = self._query_parsers[name]
+                arguments[keyword] = parse(name, value)
+        if self.body_type is bytes:
+            arguments["body"] = body
+        elif self._body_reader is not None:
+            is_omitted = self.is_body_optional and not body
+            arguments["body"] = (
+                None if is_omitted else await self._body_reader.read_large(scope, body)
+            )
+        result = await self.handler(**arguments)
+        if isinstance(result, msgspec.Struct):
+            return json_response(self.route.status, result)
+        return result
+
+
+def endpoints_of(instance: object) -> Iterator[Endpoint]:
+    """Yield an endpoint for each route that decorates a method of an object, in source order."""
+    for name, member in vars(type(instance)).items():
+        for route in getattr(member, _ROUTES_ATTRIBUTE, ()):
+            yield route.bind(getattr(instance, name))
+
+
+def _argument(route: Route, keyword: str, hint: Any) -> Argument:  # noqa: ANN401 - an annotation
+    """Return the declaration of an argument. Without `Annotated`, the path decides its location."""
+    hint = _without_none(hint)
+    if get_origin(hint) is Annotated:
+        hint, parameter = get_args(hint)
+    else:
+        parameter = Path() if _has_path_parameter(route, keyword) else Query()
+    name = parameter.name or keyword
+    is_declared_in_path = isinstance(parameter, Path)
+    require(is_declared_in_path == _has_path_parameter(route, name), f"{route.path}: check {name}")
+    return Argument(keyword, name, hint, parameter)
+
+
+def _has_path_parameter(route: Route, name: str) -> bool:
+    return f"{{{name}}}" in route.path or f"{{{name}:" in route.path
+
+
+def _without_none(hint: Any) -> Any:  # noqa: ANN401 - an annotation
+    """Return `T` for the annotation `T | None`."""
+    if get_origin(hint) not in (Union, UnionType):
+        return hint
+    return next(member for member in get_args(hint) if member is not NoneType)
