@@ -37,16 +37,16 @@ from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole
 from decube.parts.snapshots.part import SnapshotsPart
 from decube.parts.web.part import WebPart
-from decube.serving.rest.docs import DocsRoutes
-from decube.serving.rest.drain import Drain
+from decube.serving.rest.openapi.docs_page import DocsRoutes
 from decube.serving.rest.permissions import PERMISSION
 from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.serving.part import GrpcCall, Part
-    from decube.serving.rest.permissions import Needs
+    from decube.serving.rest.permissions import RoutePermission
 
 _NOTHING: Final = cast("Any", None)
 """The store and the server: declarations use neither."""
@@ -109,7 +109,7 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
 """The permissions of each command that needs one from REST."""
 
 
-def routes(*, optional: bool = False) -> list[tuple[str, str, Needs]]:
+def routes(*, optional: bool = False) -> list[tuple[str, str, RoutePermission]]:
     """Return method, path and needs of REST routes; `optional` adds those that settings enable."""
     streams = RestStreams(drain=Drain(), bookmark_interval_s=1.0)
     described = [each for part in parts(optional=optional) if (each := part.rest(streams))]

@@ -41,7 +41,7 @@ from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.usage.reports import Usage
-from decube.serving.rest.drain import Drain
+from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping

@@ -26,9 +26,9 @@ from decube.parts.orchestrator.identity.renewal import CertificateRenewal
 from decube.parts.orchestrator.node_registry.configuration import read_registry
 from decube.parts.orchestrator.part import OrchestratorPart
 from decube.serving.part import Task
-from decube.serving.rest.drain import Drain
-from decube.serving.rest.listener import HttpListener, ListenerOptions
-from decube.serving.rest.protocol import Bounds
+from decube.serving.rest.streams import Drain
+from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
+from decube.serving.rest.transport.protocol import ConnectionLimits
 from decube.store.quota_checked import QuotaCheckedStore
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ class Orchestrator:
             self._files.kubeconfig.absolute(),
         )
         facts.part_problems.append(self.part.health.problem)
-        bounds = Bounds(
+        bounds = ConnectionLimits(
             timeout_s=_TIMEOUT_S,
             header_bytes_max=_HEADER_BYTES_MAX,
             connections_max=_CONNECTIONS_MAX,

@@ -41,7 +41,7 @@ Signature = tuple[tuple[int, int, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Material:
+class LoadedCertificate:
     """A valid certificate with its key, and the authorities of clients.
 
     `not_after` is when the first certificate of the chain expires.
@@ -62,7 +62,7 @@ class ServerCertificate:
         """Read the files. Raises `Invalid`, which names the setting of the wrong file."""
         self.tls = tls
         self._seen = self._signature()
-        self.material = read_material(tls, now)
+        self.material = load_certificate(tls, now)
         self._settling: Signature | None = None
 
     @property
@@ -89,13 +89,13 @@ class ServerCertificate:
     def reload(self, now: datetime) -> None:
         """Use the files at once, because both are complete. Raises `Invalid`."""
         self._seen = self._signature()
-        self.material = read_material(self.tls, now)
+        self.material = load_certificate(self.tls, now)
 
     def _signature(self) -> Signature:
         return tuple(_look(file) for file in _files(self.tls))
 
 
-def read_material(tls: ListenerTls, now: datetime) -> Material:
+def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
     """Read and check the files. Raises `Invalid`."""
     certificate_pem, private_key_pem = _read(tls.certificate), _read(tls.private_key)
     try:
@@ -121,7 +121,7 @@ def read_material(tls: ListenerTls, now: datetime) -> Material:
     if tls.authorities is not None:
         authorities_pem = _read(tls.authorities)
         _check_authorities(tls.authorities, authorities_pem, now)
-    return Material(
+    return LoadedCertificate(
         certificate_pem=certificate_pem,
         private_key_pem=private_key_pem,
         authorities_pem=authorities_pem,

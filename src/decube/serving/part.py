@@ -10,6 +10,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from decube.access.users import ANONYMOUS, User
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
 if TYPE_CHECKING:
     from collections.abc import (
         AsyncIterator,
@@ -23,13 +28,12 @@ if TYPE_CHECKING:
     from grpc.aio import ServicerContext
 
     from decube.access.permissions import Permission
-    from decube.serving.caller import Caller
     from decube.serving.rest.routes import RestRoutes, RestStreams
 
     Call = Callable[[Any], Awaitable[Any]]
     CallWithContext = Callable[[Any, ServicerContext[Any, Any]], Awaitable[Any]]
-    CallWithCaller = Callable[[Any, Caller], Awaitable[Any]]
-    Stream = Callable[[Any, Caller], AsyncIterator[Any]]
+    CallWithCaller = Callable[[Any, "Caller"], Awaitable[Any]]
+    Stream = Callable[[Any, "Caller"], AsyncIterator[Any]]
     FindToken = Callable[[str, str], Awaitable[str]]
 
 
@@ -90,3 +94,24 @@ class Part:
 
     async def close(self) -> None:
         """End requests that wait for the part's own work. Called while the listeners drain."""
+
+
+# MERGED Who sends a gRPC call.
+
+
+@dataclass(slots=True)
+class Caller:
+    """The user of a call, for its function and the audit log.
+
+    Without access control, `user` is nobody in particular, unless the function sets it.
+    `authorization` is what the caller presented, "" if nothing. `address` has no port. A call that
+    waited awaits `recheck` before it responds. That raises if its token or permission has ended.
+    """
+
+    authorization: str
+    address: str
+    recheck: Callable[[], Awaitable[None]]
+    user: User = ANONYMOUS
+
+    def __repr__(self) -> str:
+        return f"Caller(user={self.user.name!r}, address={self.address!r})"

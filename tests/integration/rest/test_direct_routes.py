@@ -16,9 +16,9 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Denied
 from decube.serving.part import Part
+from decube.serving.rest.app import IS_DIRECT
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
-from decube.serving.rest.direct import IS_DIRECT
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.responses import json_response
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams

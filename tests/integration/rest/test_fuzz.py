@@ -15,9 +15,9 @@ from tests.support.api import WAIT_S_MAX, rest_api
 from tests.support.effort import EFFORT
 from tools.permission_tables import parts
 
-from decube.serving.rest.drain import Drain
-from decube.serving.rest.openapi import openapi_json
+from decube.serving.rest.openapi.document import openapi_json
 from decube.serving.rest.routes import RestStreams
+from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

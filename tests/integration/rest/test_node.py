@@ -17,7 +17,7 @@ from decube.cli.commands import app
 from decube.daemon.api.page import COMMANDS
 from decube.parts.web.files import is_complete, start_modules, version
 from decube.serving.rest.dependencies import RestOptions
-from decube.serving.rest.docs import ASSETS, STATIC
+from decube.serving.rest.openapi.docs_page import ASSETS, STATIC
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi

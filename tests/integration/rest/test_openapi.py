@@ -14,8 +14,8 @@ from decube.access.guard import Open
 from decube.serving.rest.access import RestAccess
 from decube.serving.rest.app import create_app
 from decube.serving.rest.dependencies import RestOptions
-from decube.serving.rest.drain import Drain
 from decube.serving.rest.routes import RestStreams
+from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi

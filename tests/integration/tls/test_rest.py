@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from decube.config.listener_tls import ClientAuth
     from decube.serving.rest.server import RestServer
-    from decube.serving.rest.tls import Handshakes
+    from decube.serving.rest.transport.tls import Handshakes
 
 # The tests create certificates later, so that this time must be in the future.
 NOW = datetime.now(UTC) + timedelta(hours=1)  # noqa: TID251 - OpenSSL uses the real clock

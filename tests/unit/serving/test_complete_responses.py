@@ -9,14 +9,14 @@ import pytest
 import uvicorn
 from uvicorn.server import ServerState
 
-from decube.serving.rest.connection import respond_at_once
-from decube.serving.rest.protocol import BoundedHttpProtocol, Bounds
+from decube.serving.rest.transport.connection import respond_in_one_write
+from decube.serving.rest.transport.protocol import BoundedHttpProtocol, ConnectionLimits
 
 if TYPE_CHECKING:
     from litestar.types import Scope
 
 BODY = b'{"kind":"Status"}'
-BOUNDS = Bounds(
+BOUNDS = ConnectionLimits(
     timeout_s=60.0,
     header_bytes_max=1024,
     connections_max=10,
@@ -57,7 +57,7 @@ async def answered(request: bytes, *, at_once: bool, value: bytes = b"text") -> 
     async def app(scope: dict[str, Any], _receive: object, send: Any) -> None:  # noqa: ANN401
         headers = [(b"content-length", b"%d" % len(BODY)), (b"x-value", value)]
         try:
-            if not at_once or not respond_at_once(cast("Scope", scope), 201, headers, BODY):
+            if not at_once or not respond_in_one_write(cast("Scope", scope), 201, headers, BODY):
                 await send({"type": "http.response.start", "status": 201, "headers": headers})
                 await send({"type": "http.response.body", "body": BODY})
         finally:

@@ -3,7 +3,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from decube.serving.rest.docs import PAGE_WITHOUT_FILES
+from decube.serving.rest.openapi.docs_page import PAGE_WITHOUT_FILES
 
 MAKEFILE = Path(__file__).parents[3] / "Makefile"
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import pytest
 
-from decube.serving.rest.charsets import to_utf8
-from decube.serving.rest.conditions import IF_MATCH, Tags
-from decube.serving.rest.errors import Problem
+from decube.serving.rest.bodies import to_utf8
+from decube.serving.rest.errors import HttpError
 from decube.serving.rest.parameters import spelling_hint
+from decube.serving.rest.preconditions import IF_MATCH, ETags
 
 LENGTH = 1 << 20
 
@@ -18,8 +18,8 @@ LENGTH = 1 << 20
 @pytest.mark.parametrize("start", [b"", b"1", b'"1",'])
 def test_a_long_malformed_condition_is_refused(start: bytes) -> None:
     """A header of 30 KB with spaces stopped the server for 12 s."""
-    with pytest.raises(Problem, match="not a list of ETags"):
-        Tags(IF_MATCH, start + b" " * LENGTH + b"x")
+    with pytest.raises(HttpError, match="not a list of ETags"):
+        ETags(IF_MATCH, start + b" " * LENGTH + b"x")
 
 
 def test_a_long_content_type_is_read() -> None:

@@ -15,12 +15,12 @@ from decube.kit.errors import (
     TooLarge,
     Unavailable,
 )
-from decube.serving.rest.errors import Problem, error_answer
+from decube.serving.rest.errors import HttpError, error_response
 from decube.store.limits import QUOTA, QUOTA_HINT
 
 
 def answer_to(error: Exception) -> tuple[int, dict[str, Any], dict[bytes, bytes]]:
-    answer = error_answer(error, 1024, "request-1")
+    answer = error_response(error, 1024, "request-1")
     body = json.loads(answer.body)
     assert body.keys() == {"error"}
     assert body["error"].keys() == {"code", "message", "details"}
@@ -77,5 +77,5 @@ def test_a_client_that_disconnects_is_not_an_internal_error() -> None:
 
 
 def test_a_problem_and_a_refusal_of_the_framework_keep_their_status() -> None:
-    assert answer_to(Problem(415, "unsupported_media_type", "what", field="x"))[0] == 415
+    assert answer_to(HttpError(415, "unsupported_media_type", "what", field="x"))[0] == 415
     assert answer_to(HTTPException("what", status_code=400))[1]["code"] == "invalid"

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from decube.parts.jobs.api.rest.jobs import JobBody
-from decube.serving.rest.shape_errors import explain
+from decube.serving.rest.bodies import explain_validation_error
 
 
 @pytest.mark.parametrize(
@@ -47,4 +47,4 @@ def explained(body: str) -> tuple[str, str]:
     """Return the error about a job."""
     with pytest.raises(msgspec.ValidationError) as refused:
         msgspec.json.decode(body, type=JobBody)
-    return explain(str(refused.value), JobBody, body.encode())
+    return explain_validation_error(str(refused.value), JobBody, body.encode())

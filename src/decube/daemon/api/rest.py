@@ -15,8 +15,8 @@ from decube.daemon.health import problem_of
 from decube.kit.clock import SystemClock
 from decube.model.timestamps import rfc3339
 from decube.serving.node_info import ALARMS, NodeInfo
-from decube.serving.rest.accept import prefers_html
-from decube.serving.rest.headers import headers_of
+from decube.serving.rest.headers import headers_of, prefers_html
+from decube.serving.rest.openapi.schemas import STRING
 from decube.serving.rest.parameters import (
     Query,
     read_query,
@@ -24,9 +24,6 @@ from decube.serving.rest.parameters import (
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response, json_response
 from decube.serving.rest.routing import get
-from decube.serving.rest.schemas import (
-    STRING,
-)
 
 if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry

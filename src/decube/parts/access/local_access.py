@@ -9,13 +9,13 @@ from litestar.types import Scope
 
 from decube.client.local_token import LOCAL_ACCESS, proof_of
 from decube.serving.part import Part
-from decube.serving.rest.clients import is_owner
 from decube.serving.rest.parameters import (
     Query,
 )
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routes import RestRoutes, RestStreams
 from decube.serving.rest.routing import get
+from decube.serving.rest.transport.connection import is_owner
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
     from decube.reconcile.supervisor import ControllerStatus
     from decube.serving.node_info import NodeInfoSource
-    from decube.serving.rest.drain import Drain
+    from decube.serving.rest.streams import Drain
     from decube.store.protocol import Store
 
 

@@ -16,9 +16,8 @@ from decube.access.users import User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Unauthenticated, mapping_of
 from decube.kit.ids import RandomIds
-from decube.serving.caller import Caller
-from decube.serving.grpc.messages import json_of
 from decube.serving.open_streams import Permit
+from decube.serving.part import Caller
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -206,3 +205,23 @@ def _address(context: ServicerContext[Any, Any]) -> str:
     """Return the IP address in `ipv4:127.0.0.1:54321` or `ipv6:%5B::1%5D:54321`."""
     _, _, address = unquote(context.peer() or "").partition(":")
     return address.rpartition(":")[0].strip("[]")
+
+
+# MERGED Messages as JSON, for the audit log.
+
+
+def json_of(message: Message, bytes_max: int) -> bytes:
+    """Return a message as JSON, with the names of its fields in the contract.
+
+    A message that would be larger is returned in its own encoding, because JSON takes much longer.
+    """
+    from google.protobuf import json_format  # noqa: PLC0415 - only a log with bodies needs it
+
+    if message.ByteSize() > bytes_max:
+        return message.SerializeToString()
+    try:
+        text = json_format.MessageToJson(message, indent=None, preserving_proto_field_name=True)
+    except (json_format.Error, ValueError):
+        # JSON has no form for some texts in a field mask.
+        return message.SerializeToString()
+    return text.encode()

@@ -12,16 +12,16 @@ from grpc_reflection.v1alpha import reflection
 
 from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
+from decube.kit.errors import require
 from decube.serving.grpc.access import GrpcAccess
 from decube.serving.grpc.health import ServingHealth
 from decube.serving.grpc.metrics import GrpcMetrics
-from decube.serving.grpc.service import Services, services_of
-from decube.serving.grpc.tls import server_credentials
-from decube.serving.grpc.unknown import UnknownCalls
+from decube.serving.grpc.service import Services, UnknownCalls, services_of
 from decube.serving.listening import listen_on
 from decube.serving.open_streams import OpenStreams
 
 if TYPE_CHECKING:
+    from decube.serving.certificate import LoadedCertificate, ServerCertificate
     from decube.serving.grpc.dependencies import GrpcDependencies, GrpcOptions
 
 _MS = 1000
@@ -108,3 +108,35 @@ def _channel_options(options: GrpcOptions) -> list[tuple[str, int]]:
             round(options.ping_interval_s_min * _MS),
         ),
     ]
+
+
+# MERGED The listener's certificate for grpcio, which asks for it before each handshake.
+# MERGED
+# MERGED gRPC's core supports TLS 1.2 and later, and calls back on its own threads.
+
+
+def server_credentials(certificate: ServerCertificate) -> grpc.ServerCredentials:
+    """Return credentials that change with the certificate."""
+    require(certificate.client_auth != "request", "grpcio can only require certificates, or not")
+    current = certificate.material
+
+    def fetch() -> grpc.ServerCertificateConfiguration | None:
+        nonlocal current
+        material = certificate.material
+        if material is current:
+            return None
+        current = material
+        return _configuration(material)
+
+    return grpc.dynamic_ssl_server_credentials(
+        _configuration(current),
+        fetch,  # type: ignore[arg-type]  # None, for no change, is missing in the stub
+        require_client_authentication=certificate.client_auth == "require",
+    )
+
+
+def _configuration(material: LoadedCertificate) -> grpc.ServerCertificateConfiguration:
+    return grpc.ssl_server_certificate_configuration(
+        [(material.private_key_pem, material.certificate_pem)],
+        root_certificates=material.authorities_pem,
+    )

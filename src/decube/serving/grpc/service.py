@@ -6,6 +6,8 @@ of a service belong to `proto.DeCubeService`.
 
 from __future__ import annotations
 
+import asyncio
+import difflib
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -14,14 +16,13 @@ from google.protobuf.descriptor_pool import Default
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
-from decube.kit.errors import Invalid, require
+from decube.kit.errors import Invalid, Unavailable, Unimplemented, require
+from decube.model.names import shown
 from decube.pb.decube.decube_pb2 import DESCRIPTOR
 from decube.serving.grpc.errors import fail
-from decube.serving.grpc.streams import send_stream
 
 if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Mapping
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 
     from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
     from google.protobuf.message import Message
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.serving.grpc.access import Admitted, GrpcAccess
     from decube.serving.grpc.metrics import GrpcMetrics, MethodMetrics
-    from decube.serving.open_streams import OpenStreams
+    from decube.serving.open_streams import OpenStreams, Revocation
     from decube.serving.part import Call, CallWithCaller, CallWithContext, GrpcCall, Stream
 
 SERVICE_NAME: Final = DESCRIPTOR.services_by_name["DeCubeService"].full_name
@@ -150,3 +151,76 @@ async def _run(
     if declared.gets_caller and admitted is not None:
         return await cast("CallWithCaller", declared.run)(request, admitted.caller)
     return await cast("Call", declared.run)(request)
+
+
+# MERGED Streams of responses. They end with the permission of their caller, and when the server stops.
+
+
+async def send_stream(
+    messages: AsyncIterator[Any],
+    send: Callable[[Any], Awaitable[None]],
+    check: Callable[[], Awaitable[None]],
+    revocation: Revocation,
+    stopping: asyncio.Event,
+) -> None:
+    """Send all messages, each after a check. Raises what the check raises, and `Unavailable`."""
+    stop = asyncio.ensure_future(stopping.wait())
+    reading = asyncio.ensure_future(anext(messages, None))
+    awaited: set[asyncio.Future[Any]] = {revocation, stop}
+    try:
+        while True:
+            await asyncio.wait(awaited | {reading}, return_when=asyncio.FIRST_COMPLETED)
+            if revocation.done():
+                raise revocation.result()
+            await check()
+            if stop.done():
+                raise Unavailable("the server stops: call again")
+            message = reading.result()
+            if message is None:
+                return
+            await send(message)
+            reading = asyncio.ensure_future(anext(messages, None))
+    finally:
+        revocation.cancel()
+        stop.cancel()
+        reading.cancel()
+        await asyncio.gather(stop, reading, return_exceptions=True)
+
+
+# MERGED Errors for calls that do not exist, with the call that was probably meant.
+# MERGED
+# MERGED gRPC's own error is "Method not found!". A frequent cause is a client that was generated for another
+# MERGED package.
+
+
+class UnknownCalls(grpc.GenericRpcHandler):
+    """Answers every call. It must be the last handler of a server with these services."""
+
+    def __init__(self, services: Iterable[str]) -> None:
+        self._paths = [
+            f"/{name}/{method.name}"
+            for name in services
+            for method in Default().FindServiceByName(name).methods
+        ]
+
+    def service(
+        self, handler_call_details: grpc.HandlerCallDetails
+    ) -> grpc.RpcMethodHandler[Any, Any]:
+        """Return a handler that fails before it reads a message."""
+        path = str(handler_call_details.method)
+
+        async def refuse(
+            _messages: AsyncIterator[bytes], context: ServicerContext[Any, Any]
+        ) -> None:
+            await fail(context, Unimplemented(_message(path, self._paths)))
+
+        return grpc.stream_unary_rpc_method_handler(refuse)
+
+
+def _message(path: str, paths: Sequence[str]) -> str:
+    # Without the package first, because it can be the only difference.
+    name = path.rpartition("/")[2]
+    same = [known for known in paths if known.endswith(f"/{name}")]
+    near = same or difflib.get_close_matches(path, paths, n=1)
+    hint = f"did you mean {near[0]}?" if near else "reflection lists all calls"
+    return f"there is no call {shown(path)}: {hint}"

@@ -15,12 +15,16 @@ from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Unauthenticated
 from decube.serving.open_streams import Permit
-from decube.serving.rest.clients import address_of, certificate_of, facts_of, is_owner
-from decube.serving.rest.errors import REFUSAL_KEY, REQUEST_ID_KEY
+from decube.serving.rest.errors import DENIAL_KEY, REQUEST_ID_KEY
 from decube.serving.rest.headers import HEADERS_KEY
 from decube.serving.rest.permissions import PERMISSION, attributes_of
 from decube.serving.rest.responses import Deleted, json_response
-from decube.serving.rest.web_session import check_session, session_of
+from decube.serving.rest.transport.connection import (
+    address_of,
+    certificate_of,
+    is_owner,
+    peer_identity_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -31,6 +35,7 @@ if TYPE_CHECKING:
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
     from decube.access.guarded_mode import GuardedMode
+    from decube.access.web_sessions import WebSessions
 
 _USER_KEY: Final = "decube.user"
 _WANTED_KEY: Final = "decube.wanted"
@@ -73,7 +78,7 @@ class RestAccess:
             user = self._guard.authenticate(_presented(scope, headers))
             state[_USER_KEY] = user if isinstance(user, User) else await user
         except DecubeError as error:
-            state[REFUSAL_KEY] = error.message
+            state[DENIAL_KEY] = error.message
             raise
 
     async def authorize(self, request: Request[Any, Any, Any]) -> None:
@@ -121,7 +126,7 @@ class RestAccess:
         credential = (
             state[HEADERS_KEY].get(b"authorization"),
             session_of(scope),
-            *facts_of(scope).items(),
+            *peer_identity_of(scope).items(),
             state.get(_WANTED_KEY),
         )
         return Permit(credential, partial(self.recheck, scope))
@@ -131,7 +136,7 @@ class RestAccess:
         try:
             self._guard.check(user_of(scope), state[_WANTED_KEY])
         except DecubeError as error:
-            state[REFUSAL_KEY] = error.message
+            state[DENIAL_KEY] = error.message
             raise
 
     def record(
@@ -150,7 +155,7 @@ class RestAccess:
         user, wanted = user_of(scope), state.get(_WANTED_KEY)
         if wanted is not None and (name := state.get(_OBJECT_KEY)):
             wanted = Attributes(wanted.permission, wanted.namespace, name)
-        is_allowed = REFUSAL_KEY not in state
+        is_allowed = DENIAL_KEY not in state
         has_body = is_allowed and wanted is not None and audit.has_response_body(user, wanted)
         audit.record(
             audit.Entry(
@@ -160,7 +165,7 @@ class RestAccess:
                 wanted=wanted or _without_route(scope),
                 is_allowed=is_allowed,
                 status=status,
-                reason=ABSENT if body == _NOT_DELETED else state.get(REFUSAL_KEY, ""),
+                reason=ABSENT if body == _NOT_DELETED else state.get(DENIAL_KEY, ""),
                 duration_s=duration_s,
                 stage=stage,
                 user_agent=state.get(HEADERS_KEY, {}).get(b"user-agent", b"").decode("latin-1"),
@@ -185,7 +190,7 @@ async def _admit(mode: GuardedMode, scope: Scope) -> None:
         state[_USER_KEY] = OWNER if is_owner(scope) else await mode.admit(presented, wanted)
         mode.check(state[_USER_KEY], wanted)
     except DecubeError as error:
-        state[REFUSAL_KEY] = error.message
+        state[DENIAL_KEY] = error.message
         raise
 
 
@@ -209,3 +214,26 @@ def user_of(scope: Scope) -> User:
     """Return the user of a request: anonymous on open routes without access control."""
     user: User = scope["state"].get(_USER_KEY, ANONYMOUS)
     return user
+
+
+# MERGED The session of the web page that sent a request. Its streams end with it.
+
+_TOKEN_KEY: Final = "decube.web-session"  # noqa: S105 - the name of a field
+_SESSIONS_KEY: Final = "decube.web-sessions"
+
+
+def set_session(scope: Scope, sessions: WebSessions, token: bytes) -> None:
+    """Record that a page sent a request. `token` is its `Authorization`."""
+    scope["state"] |= {_TOKEN_KEY: token, _SESSIONS_KEY: sessions}
+
+
+def session_of(scope: Scope) -> bytes | None:
+    """Return the token of a request's session, None if no page sent it."""
+    token: bytes | None = scope.get("state", {}).get(_TOKEN_KEY)
+    return token
+
+
+async def check_session(scope: Scope) -> None:
+    """Raise `Unauthenticated` if the session of a request has ended."""
+    if (token := session_of(scope)) is not None:
+        await scope["state"][_SESSIONS_KEY].find(token)

@@ -11,7 +11,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.model.names import shown
-from decube.serving.rest.errors import Problem
+from decube.serving.rest.errors import HttpError
 from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Cors:
     def preflight(self, headers: Mapping[bytes, bytes]) -> Response | None:
         """Return the response to a preflight request, or None for another OPTIONS.
 
-        Raises `Problem`.
+        Raises `HttpError`.
         """
         if self._origins is None or b"origin" not in headers:
             return None
@@ -98,5 +98,5 @@ class Cors:
         return sorted(self._headers)
 
 
-def _refused(reason: str, field: str) -> Problem:
-    return Problem(_BAD_REQUEST, "invalid", f"web pages may not send this: {reason}", field=field)
+def _refused(reason: str, field: str) -> HttpError:
+    return HttpError(_BAD_REQUEST, "invalid", f"web pages may not send this: {reason}", field=field)

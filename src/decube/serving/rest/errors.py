@@ -1,7 +1,7 @@
 """Errors over REST. Every error has the body `{"error": {"code", "message", "details"}}`.
 
 Errors of `decube.kit.errors` have the status in `ANSWERS`. Errors that only HTTP has (routes,
-methods, media types, bodies) are a `Problem`. An internal error reveals only its request id.
+methods, media types, bodies) are a `HttpError`. An internal error reveals only its request id.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _encode = msgspec.json.Encoder(enc_hook=str).encode
 REQUEST_ID_KEY = "decube.request_id"
 """Key of the request id in the state of the ASGI scope."""
 
-REFUSAL_KEY = "decube.refusal"
+DENIAL_KEY = "decube.refusal"
 """Key of the reason why a request was refused, for the audit log."""
 
 RETRY_AFTER_DEFAULT_S = 1
@@ -62,7 +62,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
     error: ErrorDetail
 
 
-class Problem(Exception):
+class HttpError(Exception):
     """An error that only HTTP knows."""
 
     def __init__(self, status: int, code: str, message: str, **details: object) -> None:
@@ -83,12 +83,12 @@ def error_detail(error: DecubeError) -> ErrorDetail:
     return ErrorDetail(error.code, error.message, dict(error.details))
 
 
-def error_answer(error: Exception, body_bytes_max: int, request_id: str) -> Response:
+def error_response(error: Exception, body_bytes_max: int, request_id: str) -> Response:
     """Return the response for any exception."""
     match error:
         case DecubeError():
             return _kind_answer(error, request_id)
-        case Problem():
+        case HttpError():
             return _answer(error.status, error.code, error.message, error.details)
         case HTTPException():
             return _framework_answer(error, body_bytes_max, request_id)
@@ -96,12 +96,12 @@ def error_answer(error: Exception, body_bytes_max: int, request_id: str) -> Resp
             return _defect_answer(error, request_id)
 
 
-def error_answer_of(scope: Scope, error: Exception, body_bytes_max: int) -> Response:
+def handler_error_response(scope: Scope, error: Exception, body_bytes_max: int) -> Response:
     """Return the response for an exception of a handler, and keep a refusal for the audit log."""
     state = scope["state"]
     if isinstance(error, Denied | Unauthenticated):
-        state[REFUSAL_KEY] = error.message
-    return error_answer(error, body_bytes_max, state.get(REQUEST_ID_KEY, ""))
+        state[DENIAL_KEY] = error.message
+    return error_response(error, body_bytes_max, state.get(REQUEST_ID_KEY, ""))
 
 
 def exception_handler(body_bytes_max: int) -> Any:  # noqa: ANN401 - Litestar's own type is Any-ish
@@ -110,7 +110,7 @@ def exception_handler(body_bytes_max: int) -> Any:  # noqa: ANN401 - Litestar's 
     def handle(
         request: litestar.Request[Any, Any, Any], error: Exception
     ) -> litestar.Response[bytes]:
-        answer = error_answer_of(request.scope, error, body_bytes_max)
+        answer = handler_error_response(request.scope, error, body_bytes_max)
         return litestar.Response(
             answer.body,
             status_code=answer.status,

@@ -21,7 +21,7 @@ from decube.access.permissions import (
     Verb,
     namespace_wanted,
 )
-from decube.serving.rest.charsets import to_utf8
+from decube.serving.rest.bodies import to_utf8
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.parameters import is_false
 
@@ -29,12 +29,12 @@ if TYPE_CHECKING:
     from litestar import Request
 
 PERMISSION: Final = "permission"
-"""The option of a handler that has its `Needs`."""
+"""The option of a handler that has its `RoutePermission`."""
 Place = Literal["", "query", "body", "path"]
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
+class RoutePermission:
     """A permission, and where a request names the object.
 
     `name` is a path parameter. The namespace is in the query, in the JSON body, or the path
@@ -55,13 +55,13 @@ def needs(  # noqa: PLR0913 - it declares a whole permission
     name: str = "",
     namespace: Place = "",
     can_watch: bool = False,
-) -> dict[str, Needs]:
+) -> dict[str, RoutePermission]:
     """Return the option for a handler."""
     permission = Permission(verb, resource, group)
-    return {PERMISSION: Needs(permission, name, namespace, can_watch)}
+    return {PERMISSION: RoutePermission(permission, name, namespace, can_watch)}
 
 
-PUBLIC_ROUTE: Final = {PERMISSION: Needs(PUBLIC)}
+PUBLIC_ROUTE: Final = {PERMISSION: RoutePermission(PUBLIC)}
 """The option for a route that everybody may use, also while access control is on."""
 
 
@@ -72,7 +72,7 @@ class _Placed(msgspec.Struct):
 _placed = msgspec.json.Decoder(_Placed)
 
 
-async def attributes_of(declared: Needs, request: Request[Any, Any, Any]) -> Attributes:
+async def attributes_of(declared: RoutePermission, request: Request[Any, Any, Any]) -> Attributes:
     """Return what a request wants to do."""
     permission = declared.permission
     query: dict[str, list[str]] = {}

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from decube.serving.open_streams import Revocation
-    from decube.serving.rest.drain import Drain
     from decube.serving.rest.operations import Operation
     from decube.serving.rest.parameters import Schema
+    from decube.serving.rest.streams import Drain
 
     AddRules = Callable[[dict[str, Schema], Schema], None]
 

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from litestar.types import ASGIApp, Scope
 
     from decube.serving.rest.parameters import Schema
-    from decube.serving.rest.permissions import Needs
+    from decube.serving.rest.permissions import RoutePermission
 
     Handler = Callable[..., Awaitable[msgspec.Struct | ASGIApp]]
 
@@ -78,7 +78,7 @@ class Route:
     method: str
     path: str
     """With parameters like `{id}`; `{file:path}` also matches slashes."""
-    needs: Mapping[str, Needs]
+    needs: Mapping[str, RoutePermission]
     _: KW_ONLY
     status: int = 200
     other_statuses: tuple[int, ...] = ()

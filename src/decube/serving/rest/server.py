@@ -11,13 +11,12 @@ from typing import TYPE_CHECKING
 
 from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.access import RestAccess
-from decube.serving.rest.app import create_app
-from decube.serving.rest.direct import DirectRoutes
-from decube.serving.rest.drain import Drain
-from decube.serving.rest.front import Front
-from decube.serving.rest.listener import HttpListener, ListenerOptions
-from decube.serving.rest.protocol import Bounds
+from decube.serving.rest.app import FastPath, create_app
+from decube.serving.rest.middleware import RestMiddleware
 from decube.serving.rest.routes import RestStreams
+from decube.serving.rest.streams import Drain
+from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
+from decube.serving.rest.transport.protocol import ConnectionLimits
 
 if TYPE_CHECKING:
     from decube.kit.addresses import Address
@@ -53,9 +52,9 @@ class RestServer:
         )
         routes = [found for part in self._dependencies.parts if (found := part.rest(streams))]
         handlers = [handler for part in routes for handler in part.handlers]
-        app = Front(
+        app = RestMiddleware(
             create_app(routes, options, self._dependencies.version, access),
-            DirectRoutes(handlers, access, options.body_bytes_max),
+            FastPath(handlers, access, options.body_bytes_max),
             {prefix: mounted for part in routes for prefix, mounted in part.mounts.items()},
             self._dependencies,
         )
@@ -66,7 +65,7 @@ class RestServer:
 
     def _listener_options(self, routes: list[RestRoutes]) -> ListenerOptions:
         options = self._dependencies.options
-        bounds = Bounds(
+        bounds = ConnectionLimits(
             timeout_s=options.timeout_s,
             header_bytes_max=options.header_bytes_max,
             connections_max=options.connections_max,

@@ -20,22 +20,22 @@ from urllib.parse import urlsplit
 
 from decube.kit.errors import DecubeError, Denied
 from decube.model.names import shown
-from decube.serving.rest.connection import break_off, received_bytes
-from decube.serving.rest.errors import Problem
+from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.responses import STREAMED
+from decube.serving.rest.transport.connection import abort_connection, take_over_connection
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from litestar.types import Scope, Send
+    from litestar.types import Message, Scope, Send
 
     from decube.serving.rest.cors import Cors
 
 NORMAL: Final = 1000
 GOING_AWAY: Final = 1001
-REFUSED: Final = 1008
-FAILED: Final = 1011
+POLICY_VIOLATION: Final = 1008
+INTERNAL_ERROR: Final = 1011
 
 _KEY: Final = b"sec-websocket-key"
 _PROTOCOL: Final = b"sec-websocket-protocol"
@@ -65,21 +65,21 @@ class WebSocket:
     def __init__(self, scope: Scope, send: Send) -> None:
         self._scope = scope
         self._send = send
-        self._received = received_bytes(scope)
+        self._received = take_over_connection(scope)
         self._is_closing = False
         self._listening = asyncio.create_task(self._listen(), name="websocket")
 
     @classmethod
     async def open(cls, scope: Scope, send: Send, cors: Cors, protocol: bytes = b"") -> WebSocket:
-        """Answer the handshake. Raises `Problem`, and `Denied` for a foreign web page.
+        """Answer the handshake. Raises `HttpError`, and `Denied` for a foreign web page.
 
         `protocol` is the one of the client's list that the server speaks.
         """
         headers = headers_of(scope)
         if headers.get(b"sec-websocket-version") != _VERSION:
-            raise Problem(_UPGRADE_REQUIRED, "invalid", "the version of WebSocket must be 13")
+            raise HttpError(_UPGRADE_REQUIRED, "invalid", "the version of WebSocket must be 13")
         if not _VALID_KEY.fullmatch(headers[_KEY]):
-            raise Problem(_BAD_REQUEST, "invalid", "Sec-WebSocket-Key is not valid")
+            raise HttpError(_BAD_REQUEST, "invalid", "Sec-WebSocket-Key is not valid")
         check_origin(headers.get(b"origin"), headers.get(b"host", b""), cors)
         digest = hashlib.sha1(headers[_KEY] + _GUID, usedforsecurity=False).digest()
         socket = cls(scope, send)
@@ -113,7 +113,7 @@ class WebSocket:
         await self._write(_frame(_CLOSE, code.to_bytes(2, "big") + text))
         await asyncio.wait({self._listening}, timeout=_CLOSE_S_MAX)
         self._listening.cancel()
-        break_off(self._scope)
+        abort_connection(self._scope)
 
     async def _write(self, content: bytes) -> None:
         await self._send({"type": "http.response.body", "body": content, "more_body": True})
@@ -124,7 +124,7 @@ class WebSocket:
             await self._answer_pings()
             if not self._is_closing:
                 await self._write(_frame(_CLOSE, NORMAL.to_bytes(2, "big")))
-        break_off(self._scope)
+        abort_connection(self._scope)
 
     async def _answer_pings(self) -> None:
         content = bytearray()
@@ -153,7 +153,7 @@ def _offered(headers: Mapping[bytes, bytes]) -> list[bytes]:
     return [one.strip() for one in headers.get(_PROTOCOL, b"").split(b",")]
 
 
-def with_headers_of_page(headers: dict[bytes, bytes]) -> None:
+def move_headers_from_subprotocols(headers: dict[bytes, bytes]) -> None:
     """Move headers from the list of protocols, as Kubernetes' clients in browsers send the token.
 
     They cannot add a header to the request for a WebSocket.
@@ -211,3 +211,42 @@ def check_origin(origin: bytes | None, host: bytes, cors: Cors) -> None:
         raise Denied(
             f"web pages may not open this: origin {shown(text)} is not in api.rest.cors_origins"
         )
+
+
+# MERGED Streams over WebSockets, for web pages.
+# MERGED
+# MERGED A browser opens six connections to a server for all its windows, and each watch takes one of them.
+# MERGED WebSockets have a limit of their own, in the hundreds. A page that asks for the protocol
+# MERGED `decube.stream` makes the same GET, with the same checks, and each message is a piece of the body.
+# MERGED Errors are normal responses, so that the handshake fails.
+
+PROTOCOL: Final = b"decube.stream"
+_OK: Final = 200
+
+
+class StreamSocket:
+    """Sends the body of a response as messages."""
+
+    def __init__(self, scope: Scope, send: Send, cors: Cors) -> None:
+        self._scope = scope
+        self._send = send
+        self._cors = cors
+        self._socket: WebSocket | None = None
+
+    @staticmethod
+    def is_wanted(scope: Scope) -> bool:
+        """Return whether a page asks for it, and no proxy on the way removed the upgrade."""
+        has_upgrade = b"upgrade" in headers_of(scope).get(b"connection", b"").lower()
+        return has_upgrade and is_offered(scope, PROTOCOL)
+
+    async def send(self, message: Message) -> None:
+        """Send a message of the application."""
+        if message["type"] == "http.response.start" and message["status"] == _OK:
+            self._socket = await WebSocket.open(self._scope, self._send, self._cors, PROTOCOL)
+        elif self._socket is None or message["type"] != "http.response.body":
+            await self._send(message)
+        else:
+            if body := message["body"]:
+                await self._socket.send_bytes(body)
+            if not message.get("more_body"):
+                await self._socket.close(NORMAL)

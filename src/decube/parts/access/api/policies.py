@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from decube.access.permissions import Verb
     from decube.objects.kind import Kind
     from decube.parts.access.policies import Policies
-    from decube.serving.rest.permissions import Needs
+    from decube.serving.rest.permissions import RoutePermission
     from decube.serving.rest.routing import Endpoint
 
 _ROLE_EXAMPLE: Final = {"rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}
@@ -134,7 +134,7 @@ class _PolicyRoutes:
         namespace = self._with_default(namespace)
         return Deleted(await self._policies.delete(self._kind.resource, namespace, name))
 
-    def _needs(self, verb: Verb, name: str = "name") -> dict[str, Needs]:
+    def _needs(self, verb: Verb, name: str = "name") -> dict[str, RoutePermission]:
         kind = self._kind
         return needs(
             verb,

@@ -29,8 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.types import Schedule
-    from decube.serving.caller import Caller
-    from decube.serving.part import CallWithCaller, Stream
+    from decube.serving.part import Caller, CallWithCaller, Stream
 
 _SERVICE: Final = "proto.DeCubeJobService"
 _COUNT_MAX: Final = 1 << 53

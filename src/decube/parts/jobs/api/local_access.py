@@ -17,8 +17,8 @@ from decube.client.local_token import ensure_token
 from decube.config.listening import wanted_addresses
 from decube.kit.errors import Denied, Unauthenticated
 from decube.serving.rest.access import set_user, user_of
-from decube.serving.rest.clients import is_owner
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.transport.connection import is_owner
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.access.users import User
     from decube.config.settings import Settings
-    from decube.serving.caller import Caller
+    from decube.serving.part import Caller
 
 _HINT_FOR_OTHERS: Final = (
     "run this as the owner of the server, or let other users in with `decube access init`"

@@ -18,11 +18,11 @@ from decube.kit.go_base64 import decode_base64
 from decube.parts.keys.service import LIMIT_DEFAULT, LIMIT_MAX
 from decube.parts.keys.types import Encoding, KeyInfo, KeyView, info_of, view_of
 from decube.serving.rest.access import user_of
+from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
 from decube.serving.rest.parameters import ContinueToken, Query, parse_count
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
-from decube.serving.rest.schemas import NON_EMPTY_STRING
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard

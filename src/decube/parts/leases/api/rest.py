@@ -21,6 +21,7 @@ from decube.parts.leases.api.shapes import (
 from decube.parts.leases.service import ID_PATTERN, LeaseDraft
 from decube.parts.leases.types import HOLDER_LENGTH_MAX, TTL_S_DEFAULT
 from decube.serving.rest.access import set_object
+from decube.serving.rest.openapi.schemas import ANNOTATIONS, NON_EMPTY_STRING, PRINTABLE
 from decube.serving.rest.parameters import (
     ContinueToken,
     Limit,
@@ -31,11 +32,6 @@ from decube.serving.rest.parameters import (
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post
-from decube.serving.rest.schemas import (
-    ANNOTATIONS,
-    NON_EMPTY_STRING,
-    PRINTABLE,
-)
 
 if TYPE_CHECKING:
     from decube.parts.leases.service import Leases

@@ -17,8 +17,8 @@ from decube.parts.orchestrator.model.errors import StatusError, denial, forbidde
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.serving.open_streams import Permit
-from decube.serving.rest.clients import address_of, certificate_of, is_owner
-from decube.serving.rest.web_session import check_session, session_of
+from decube.serving.rest.access import check_session, session_of
+from decube.serving.rest.transport.connection import address_of, certificate_of, is_owner
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -21,8 +21,12 @@ from decube.parts.orchestrator.apiserver.incoming import Incoming
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.open_streams import OpenStreams
-from decube.serving.rest.connection import break_off, is_gone, respond_at_once
-from decube.serving.rest.interruption import interruptible, until_over
+from decube.serving.rest.streams import interruptible, until_stream_ends
+from decube.serving.rest.transport.connection import (
+    abort_connection,
+    is_disconnected,
+    respond_in_one_write,
+)
 from decube.store.limits import QUOTA
 
 if TYPE_CHECKING:
@@ -34,7 +38,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.auditing import Auditing, RequestAudit
     from decube.parts.orchestrator.apiserver.routes import Routes
     from decube.serving.open_streams import Revocation
-    from decube.serving.rest.drain import Drain
+    from decube.serving.rest.streams import Drain
 
     Scope = dict[str, Any]
     Receive = Callable[[], Awaitable[dict[str, Any]]]
@@ -86,7 +90,7 @@ class KubernetesApi:
                 await _send_long(answer, revocation, scope, observed)
             if revocation.done():
                 audit.reason = revocation.result().message
-            if is_gone(cast("LitestarScope", scope)):
+            if is_disconnected(cast("LitestarScope", scope)):
                 await _left(receive)
         finally:
             request.end()
@@ -111,7 +115,7 @@ class KubernetesApi:
         """Send lines until the client leaves or loses its access, or the server stops."""
         await send({"type": _START, "status": _OK, "headers": [*_CHUNKED]})
         try:
-            with until_over(cast("LitestarScope", request.scope), self._drain, revocation):
+            with until_stream_ends(cast("LitestarScope", request.scope), self._drain, revocation):
                 async with aclosing(lines):
                     async for text in lines:
                         if text:
@@ -126,7 +130,7 @@ class KubernetesApi:
 
 async def _send_answer(answer: Answer, headers: Headers, scope: Scope, send: Send) -> None:
     status, body = answer.status, answer.body
-    if not respond_at_once(cast("LitestarScope", scope), status, headers, body):
+    if not respond_in_one_write(cast("LitestarScope", scope), status, headers, body):
         await send({"type": _START, "status": status, "headers": headers})
         await send({"type": _BODY, "body": body})
 
@@ -147,7 +151,7 @@ async def _send_long(
     if is_complete:
         await send({"type": _BODY, "body": b""})
     else:
-        break_off(cast("LitestarScope", scope))
+        abort_connection(cast("LitestarScope", scope))
 
 
 async def _send_all(pieces: AsyncGenerator[bytes], scope: Scope, send: Send) -> bool:
@@ -156,7 +160,7 @@ async def _send_all(pieces: AsyncGenerator[bytes], scope: Scope, send: Send) -> 
         async with aclosing(pieces):
             async for piece in pieces:
                 await send({"type": _BODY, "body": piece, "more_body": True})
-                if is_gone(cast("LitestarScope", scope)):
+                if is_disconnected(cast("LitestarScope", scope)):
                     return True
     except (StatusError, DecubeError) as error:
         _log.warning("a list cannot be completed", path=scope["path"], error=error.message)

@@ -15,8 +15,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.apiserver.access import selected_name
 from decube.parts.orchestrator.apiserver.request_info import request_info
-from decube.serving.rest.clients import address_of
 from decube.serving.rest.errors import REQUEST_ID_KEY
+from decube.serving.rest.transport.connection import address_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -15,7 +15,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.serving.rest.connection import break_off, call_when_gone, received_bytes
+from decube.serving.rest.transport.connection import (
+    abort_connection,
+    on_disconnect,
+    take_over_connection,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -46,7 +50,7 @@ class Link:
     """One connection of an agent."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
-        self._received = received_bytes(cast("LitestarScope", scope))
+        self._received = take_over_connection(cast("LitestarScope", scope))
         self._send = send
         self._rest = b""
         self.is_over = asyncio.Event()
@@ -136,13 +140,13 @@ class Links:
             await send({"type": _BODY, "body": b""})
             return
         link = Link(scope, send)
-        call_when_gone(cast("LitestarScope", scope), link.close)
+        on_disconnect(cast("LitestarScope", scope), link.close)
         headers = [(b"connection", b"Upgrade"), (b"upgrade", b"decube")]
         await send({"type": _START, "status": _SWITCHING, "headers": headers})
         if not wanted.done():
             wanted.set_result(link)
             await link.is_over.wait()
-        break_off(cast("LitestarScope", scope))
+        abort_connection(cast("LitestarScope", scope))
 
 
 async def pass_on(link: Link, scope: Scope, send: Send) -> None:
@@ -152,12 +156,12 @@ async def pass_on(link: Link, scope: Scope, send: Send) -> None:
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
         litestar = cast("LitestarScope", scope)
         if head.status != _SWITCHING:
-            call_when_gone(litestar, link.close)
+            on_disconnect(litestar, link.close)
             await send({"type": _START, "status": head.status, "headers": fields})
             await _pass_down(link, send)
             await send({"type": _BODY, "body": b""})
             return
-        received = received_bytes(litestar)
+        received = take_over_connection(litestar)
         await send({"type": _START, "status": _SWITCHING, "headers": fields})
 
         async def pass_up() -> None:
@@ -173,7 +177,7 @@ async def pass_on(link: Link, scope: Scope, send: Send) -> None:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-        break_off(litestar)
+        abort_connection(litestar)
     finally:
         link.close()
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.model.metadata import ObjectMeta
     from decube.parts.pods.service import Pods
     from decube.parts.pods.types import Pod
-    from decube.serving.caller import Caller
+    from decube.serving.part import Caller
 
 CHANGEABLE = ("status", "node_name", "labels", "annotations")
 """The fields that an update can change."""

@@ -25,7 +25,7 @@ from decube.parts.pods.api.watch_stream import ErrorLine, WatchStream
 from decube.parts.pods.service import PodChange, PodDraft
 from decube.parts.pods.types import PHASE_LENGTH_MAX, PodView, view_of
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.conditional_writes import read_condition
+from decube.serving.rest.openapi.schemas import ANNOTATIONS, PRINTABLE, label_map
 from decube.serving.rest.parameters import (
     RESOURCE_VERSION_SCHEMA,
     ContinueToken,
@@ -37,19 +37,15 @@ from decube.serving.rest.parameters import (
     Schema,
 )
 from decube.serving.rest.permissions import needs
+from decube.serving.rest.preconditions import read_condition
 from decube.serving.rest.responses import Deleted, Header, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
-from decube.serving.rest.schemas import (
-    ANNOTATIONS,
-    PRINTABLE,
-    label_map,
-)
 
 if TYPE_CHECKING:
     from decube.access.permissions import Verb
     from decube.parts.pods.service import Pods
     from decube.parts.pods.types import Pod
-    from decube.serving.rest.permissions import Needs
+    from decube.serving.rest.permissions import RoutePermission
     from decube.serving.rest.routes import RestStreams
 
 
@@ -100,7 +96,7 @@ WatchVersion = Annotated[
 ]
 
 
-def _needs_pod(verb: Verb) -> dict[str, Needs]:
+def _needs_pod(verb: Verb) -> dict[str, RoutePermission]:
     return needs(verb, "pods", group="", name="name", namespace="query")
 
 

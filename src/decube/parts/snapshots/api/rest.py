@@ -20,9 +20,9 @@ from decube.parts.snapshots.api.shapes import (
 from decube.parts.snapshots.service import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, SnapshotDraft
 from decube.parts.snapshots.types import NAME_LENGTH_MAX, SnapshotProgress, SnapshotVerification
 from decube.serving.rest.access import set_object
-from decube.serving.rest.connection import break_off
-from decube.serving.rest.errors import Problem
+from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
+from decube.serving.rest.openapi.schemas import ANNOTATIONS, BINARY, NON_EMPTY_STRING, PRINTABLE
 from decube.serving.rest.parameters import (
     ContinueToken,
     Path,
@@ -32,12 +32,7 @@ from decube.serving.rest.parameters import (
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
-from decube.serving.rest.schemas import (
-    ANNOTATIONS,
-    BINARY,
-    NON_EMPTY_STRING,
-    PRINTABLE,
-)
+from decube.serving.rest.transport.connection import abort_connection
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -230,7 +225,7 @@ class _ArchiveResponse:
         except DecubeError:
             if not self._has_started:
                 raise
-            break_off(scope)
+            abort_connection(scope)
             await disconnect
         finally:
             disconnect.cancel()
@@ -277,7 +272,7 @@ def _validate_archive_type(scope: Scope) -> None:
     content_type = headers_of(scope).get(b"content-type", b"").decode("latin-1")
     if content_type.partition(";")[0].strip().lower() in ARCHIVE_TYPES:
         return
-    raise Problem(
+    raise HttpError(
         415,
         "unsupported_media_type",
         f"the content-type of an archive is {' or '.join(ARCHIVE_TYPES)}",

@@ -15,10 +15,10 @@ from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import DecubeError
 from decube.parts.web.live import ChangedLine, StateLine
-from decube.serving.rest.interruption import until_over
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import NDJSON, STREAMED
 from decube.serving.rest.routing import get
+from decube.serving.rest.streams import until_stream_ends
 
 if TYPE_CHECKING:
     from litestar.types import Receive, Send
@@ -55,7 +55,7 @@ class LiveRoutes:
         await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
         revocation = self._streams.revocation_of(scope)
         try:
-            with until_over(scope, self._streams.drain, revocation):
+            with until_stream_ends(scope, self._streams.drain, revocation):
                 async with aclosing(self._live.lines()) as lines:
                     async for line in lines:
                         body = _encode_lines([line])

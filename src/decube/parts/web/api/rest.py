@@ -11,14 +11,13 @@ from decube.access.web_sessions import CODE_S_MAX, Credential
 from decube.kit.errors import Conflict, Denied
 from decube.parts.web.api.shapes import WebCode, WebSessionCreated, WebSignIn
 from decube.parts.web.files import compressed, page_file
-from decube.serving.rest.access import user_of
-from decube.serving.rest.clients import facts_of
-from decube.serving.rest.errors import Problem
+from decube.serving.rest.access import session_of, user_of
+from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Deleted, Response
 from decube.serving.rest.routing import delete, get, post
-from decube.serving.rest.web_session import session_of
+from decube.serving.rest.transport.connection import peer_identity_of
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
@@ -39,7 +38,7 @@ class WebRoutes:
         """Serve a static file of the page."""
         lookup = page_file(str(file).lstrip("/"))
         if lookup is None:
-            raise Problem(404, "not_found", "the web page has no such file")
+            raise HttpError(404, "not_found", "the web page has no such file")
         asset, is_immutable = lookup
         headers = [
             (b"content-type", asset.media_type),
@@ -66,7 +65,7 @@ class WebRoutes:
         """
         if session_of(scope) is not None:
             raise Denied("a web page cannot sign in another one: run `decube login --web`")
-        facts = facts_of(scope)
+        facts = peer_identity_of(scope)
         authorization = headers_of(scope).get(b"authorization", b"")
         if not self._guard.is_on and not facts and user_of(scope) is ANONYMOUS:
             raise Conflict(

@@ -19,10 +19,10 @@ from decube.parts.web.types import (
     SignInStart,
     SignInStarted,
 )
-from decube.serving.rest.clients import address_of
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routing import get, post
+from decube.serving.rest.transport.connection import address_of
 
 if TYPE_CHECKING:
     from decube.parts.web.sign_ins import SignIns

@@ -11,12 +11,12 @@ from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import Unavailable
 from decube.parts.jobs.protocol import Registration, Reports, Runtime, WorkRequest
+from decube.serving.rest.app import IS_DIRECT
 from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.connection import is_gone
-from decube.serving.rest.direct import IS_DIRECT
 from decube.serving.rest.parameters import read_query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.transport.connection import is_disconnected
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -128,7 +128,7 @@ class ExecutorRoutes:
         name = scope["path_params"]["name"]
 
         async def recheck() -> None:
-            if is_gone(scope):
+            if is_disconnected(scope):
                 raise Unavailable(f"executor {name} has disconnected")
             await self._recheck(scope)
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final
 from decube.model import labels
 from decube.parts.jobs.api.rest import jobs
 from decube.parts.jobs.definitions.validation import VARIABLE_LENGTH_MAX
+from decube.serving.rest.openapi.schemas import label_map
 from decube.serving.rest.operations import BODY_ERRORS, Operation, json_of
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routes import Description
 from decube.serving.rest.routing import STORE_ERRORS
-from decube.serving.rest.schemas import label_map
 
 if TYPE_CHECKING:
     from decube.serving.rest.parameters import Schema

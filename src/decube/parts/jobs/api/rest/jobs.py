@@ -29,10 +29,9 @@ from decube.parts.jobs.types import (
 )
 from decube.serving.rest.access import set_object
 from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.conditional_writes import read_condition
-from decube.serving.rest.conditions import CHECKS_CONDITIONS
 from decube.serving.rest.parameters import read_query
 from decube.serving.rest.permissions import needs
+from decube.serving.rest.preconditions import CHECKS_CONDITIONS, read_condition
 from decube.serving.rest.queries import read_count
 from decube.serving.rest.responses import Deleted, Header, json_response
 
@@ -155,7 +154,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.api.local_access import LocalAccess
     from decube.parts.jobs.definitions.service import Jobs
     from decube.parts.jobs.types import Job
-    from decube.serving.rest.permissions import Needs
+    from decube.serving.rest.permissions import RoutePermission
 
     Unblock = Callable[[str], Awaitable[None]]
 
@@ -265,7 +264,7 @@ class JobRoutes:
         return json_response(_OK, Deleted(is_deleted))
 
 
-def _of_job(verb: Verb) -> dict[str, Needs]:
+def _of_job(verb: Verb) -> dict[str, RoutePermission]:
     return needs(verb, "jobs", name="name")
 
 

@@ -21,9 +21,9 @@ import structlog
 
 from decube.kit.errors import DecubeError, Denied, Internal, Unauthenticated
 from decube.serving.rest import websocket
-from decube.serving.rest.connection import break_off
 from decube.serving.rest.errors import error_detail
 from decube.serving.rest.responses import STREAMED
+from decube.serving.rest.transport.connection import abort_connection
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -91,7 +91,7 @@ class PlainSink:
         if reason is None and is_complete:
             await self._send({"type": "http.response.body", "body": b"", "more_body": False})
         else:
-            break_off(self._scope)
+            abort_connection(self._scope)
 
 
 class _Text:
@@ -173,7 +173,7 @@ class SocketSink:
             return
         if reason is not None:
             is_refusal = isinstance(reason, Denied | Unauthenticated)
-            code = websocket.REFUSED if is_refusal else websocket.FAILED
+            code = websocket.POLICY_VIOLATION if is_refusal else websocket.INTERNAL_ERROR
             await self._socket.close(code, reason.message)
         elif is_complete:
             await self._socket.close(websocket.NORMAL, "the log is complete")
@@ -326,7 +326,7 @@ class PartAnswer:
                 piece = await anext(self._pieces, b"")
             await send({"type": "http.response.body", "body": b"", "more_body": False})
         except DecubeError:
-            break_off(scope)
+            abort_connection(scope)
             await gone
         finally:
             gone.cancel()

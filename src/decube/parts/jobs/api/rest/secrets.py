@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from decube.access.permissions import Verb
     from decube.parts.jobs.api.services import JobServices
-    from decube.serving.rest.permissions import Needs
+    from decube.serving.rest.permissions import RoutePermission
 
 EVERY_PATH: Final = "/api/v1/jobs/{name:str}/secrets"
 ONE_PATH: Final = "/api/v1/jobs/{name:str}/secrets/{secret:str}"
@@ -136,7 +136,7 @@ class SecretRoutes:
         return json_response(_OK, EncryptedAgain(await self._rotate_keys()))
 
 
-def _of_job(verb: Verb) -> dict[str, Needs]:
+def _of_job(verb: Verb) -> dict[str, RoutePermission]:
     return needs(verb, "jobs/secrets", name="name")
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.logs.service import Logs
     from decube.parts.jobs.runs.service import Runs
     from decube.parts.jobs.types import Job
-    from decube.serving.caller import Caller
+    from decube.serving.part import Caller
 
 LOG_BYTES_MAX: Final = 3 << 20
 """Octavius' client accepts messages of 4 MiB."""

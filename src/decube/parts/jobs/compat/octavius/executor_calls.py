@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.protocol import ReportedState
     from decube.parts.jobs.runs.service import Runs
     from decube.parts.jobs.runs.types import Run
-    from decube.serving.caller import Caller
+    from decube.serving.part import Caller
 _SUCCEEDED: Final = frozenset({"FINISHED", "succeeded"})
 _FAILED: Final = {
     "REQUIREMENT_NOT_MET": "a requirement of the job is not met",

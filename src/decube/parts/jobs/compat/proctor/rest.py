@@ -30,7 +30,13 @@ from decube.parts.jobs.definitions.validation import may_run
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import JobSpec
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
-from decube.serving.rest.websocket import FAILED, GOING_AWAY, NORMAL, WebSocket, is_websocket
+from decube.serving.rest.websocket import (
+    GOING_AWAY,
+    INTERNAL_ERROR,
+    NORMAL,
+    WebSocket,
+    is_websocket,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -229,7 +235,7 @@ class LineSink:
         if self._socket is None:
             return
         if reason is not None:
-            await self._socket.close(FAILED, reason.message)
+            await self._socket.close(INTERNAL_ERROR, reason.message)
             return
         if self._rest:
             await self._socket.send_text(self._rest)

@@ -1,4 +1,4 @@
-"""Ends an endless response without tasks that wait for its end, which thousands of streams need."""
+"""Ends endless responses when the server stops."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from decube.serving.rest.connection import call_when_gone, is_gone
+from decube.serving.rest.transport.connection import is_disconnected, on_disconnect
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -14,7 +14,38 @@ if TYPE_CHECKING:
     from litestar.types import Scope
 
     from decube.serving.open_streams import Revocation
-    from decube.serving.rest.drain import Drain
+
+
+class Drain:
+    """An event that happens once."""
+
+    def __init__(self) -> None:
+        self._begun = asyncio.Event()
+        self._callbacks: set[Callable[[], None]] = set()
+
+    def begin(self) -> None:
+        """End all streams, also those that start later."""
+        self._begun.set()
+        for callback in list(self._callbacks):
+            callback()
+
+    async def wait_until_begun(self) -> None:
+        """Wait for `begin`."""
+        await self._begun.wait()
+
+    @contextmanager
+    def calls(self, callback: Callable[[], None]) -> Iterator[None]:
+        """Have a function called at `begin` during the block, or soon if it has happened."""
+        self._callbacks.add(callback)
+        if self._begun.is_set():
+            asyncio.get_running_loop().call_soon(callback)
+        try:
+            yield
+        finally:
+            self._callbacks.discard(callback)
+
+
+# MERGED Ends an endless response without tasks that wait for its end, which thousands of streams need.
 
 
 @contextmanager
@@ -42,15 +73,15 @@ def interruptible() -> Iterator[Callable[[], None]]:
 
 
 @contextmanager
-def until_over(scope: Scope, drain: Drain, revocation: Revocation) -> Iterator[None]:
+def until_stream_ends(scope: Scope, drain: Drain, revocation: Revocation) -> Iterator[None]:
     """Leave the block when the client disconnects or loses its access, or the server stops."""
     with interruptible() as end, drain.calls(end):
         revocation.add_done_callback(lambda _: end())
-        call_when_gone(scope, end)
-        if is_gone(scope):
+        on_disconnect(scope, end)
+        if is_disconnected(scope):
             # Not immediately: only a task that waits can be cancelled at a known place.
             asyncio.get_running_loop().call_soon(end)
         try:
             yield
         finally:
-            call_when_gone(scope, None)
+            on_disconnect(scope, None)

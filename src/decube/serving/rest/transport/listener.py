@@ -22,8 +22,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import system_reason
 from decube.kit.unix_sockets import KEEP_FILE, private_socket
 from decube.serving.listening import BACKLOG, listen_on
-from decube.serving.rest.protocol import BoundedHttpProtocol, Bounds
-from decube.serving.rest.tls import Handshakes, TlsProtocol
+from decube.serving.rest.transport.protocol import BoundedHttpProtocol, ConnectionLimits
+from decube.serving.rest.transport.tls import Handshakes, TlsProtocol
 
 if TYPE_CHECKING:
     import socket
@@ -44,7 +44,7 @@ class ListenerOptions:
     """Address, limits and certificate; None for plain text."""
 
     listen: Address
-    bounds: Bounds
+    bounds: ConnectionLimits
     keep_alive_s: float = KEEP_ALIVE_S
     certificate: ServerCertificate | None = None
     handshake_timeout_s: float = 15.0

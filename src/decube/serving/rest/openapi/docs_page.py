@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from litestar.types import ASGIApp, Scope
 
-from decube.serving.rest.errors import Problem
-from decube.serving.rest.openapi import openapi_json
+from decube.serving.rest.errors import HttpError
+from decube.serving.rest.openapi.document import openapi_json
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.responses import Response
 from decube.serving.rest.routing import get
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from decube.serving.rest.routes import RestRoutes
 
-STATIC = Path(__file__).parent / "static"
+STATIC = Path(__file__).parents[1] / "static"
 ASSETS = {
     "swagger-ui-bundle.js": b"text/javascript; charset=utf-8",
     "swagger-ui.css": b"text/css; charset=utf-8",
@@ -102,7 +102,7 @@ class DocsRoutes:
         """Return a file that the page uses. Browsers ask each time whether it changed."""
         body = _START if file == _START_SCRIPT else _asset(file)
         if body is None:
-            raise Problem(_NOT_FOUND, "not_found", "the page of the API has no such file")
+            raise HttpError(_NOT_FOUND, "not_found", "the page of the API has no such file")
         media_type = ASSETS.get(file, ASSETS["swagger-ui-bundle.js"])
         etag = b'"%08x"' % zlib.crc32(body)
         cache = ((b"etag", etag), (b"cache-control", b"no-cache"))

@@ -14,6 +14,7 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import httptools
+from uvicorn.protocols.http.httptools_impl import HEADER_VALUE_RE, STATUS_LINE
 
 if TYPE_CHECKING:
     from litestar.types import ASGIApp, Message, Receive, Scope, Send
@@ -21,10 +22,10 @@ if TYPE_CHECKING:
 
 _ABSOLUTE: Final = re.compile(rb"(?i:https?)://([^/?#]*)(.*)", re.DOTALL)
 
-Fields = list[tuple[bytes, bytes]]
+HeaderList = list[tuple[bytes, bytes]]
 
 
-class Refusal(NamedTuple):
+class ProtocolError(NamedTuple):
     """An error before there is a request for the application."""
 
     status: int
@@ -32,42 +33,44 @@ class Refusal(NamedTuple):
     message: str
 
 
-def framing_error(method: bytes, version: str, headers: Fields) -> Refusal | None:
+def framing_error(method: bytes, version: str, headers: HeaderList) -> ProtocolError | None:
     """Return the reason to refuse a request by its method, version and framing, or None."""
     if method == b"CONNECT":
-        return Refusal(501, "unimplemented", "this server is not a proxy")
+        return ProtocolError(501, "unimplemented", "this server is not a proxy")
     if not version.startswith("1."):
-        return Refusal(505, "invalid", f"HTTP/{version} is not supported: use HTTP/1.1")
+        return ProtocolError(505, "invalid", f"HTTP/{version} is not supported: use HTTP/1.1")
     for name, value in headers:
         if name != b"transfer-encoding":
             continue
         if version == "1.0":
-            return Refusal(400, "invalid", "HTTP/1.0 has no transfer-encoding")
+            return ProtocolError(400, "invalid", "HTTP/1.0 has no transfer-encoding")
         if value.strip().lower() != b"chunked":
-            return Refusal(501, "unimplemented", "the only supported transfer-encoding is chunked")
+            return ProtocolError(
+                501, "unimplemented", "the only supported transfer-encoding is chunked"
+            )
     return None
 
 
-def malformed(error: httptools.HttpParserError) -> Refusal:
+def malformed(error: httptools.HttpParserError) -> ProtocolError:
     """Return the refusal of bytes that are not a request, with the parser's reason."""
     reason = str(error)
     if "PRI" in reason:
-        return Refusal(505, "invalid", "HTTP/2 is not supported: use HTTP/1.1")
+        return ProtocolError(505, "invalid", "HTTP/2 is not supported: use HTTP/1.1")
     if isinstance(error, httptools.HttpParserCallbackError):
         reason = "Invalid request target"
     if reason[1:2].islower() and not reason.startswith("Transfer"):
         reason = reason[0].lower() + reason[1:]
-    return Refusal(400, "invalid", f"this is not a valid HTTP/1.1 request: {reason}")
+    return ProtocolError(400, "invalid", f"this is not a valid HTTP/1.1 request: {reason}")
 
 
-def without_upgrade(parser: httptools.HttpRequestParser, url: bytes, headers: Fields) -> bytes:
+def without_upgrade(parser: httptools.HttpRequestParser, url: bytes, headers: HeaderList) -> bytes:
     """Return the head of a request without `Upgrade`, which a server may ignore (RFC 9110, 7.8)."""
     version = parser.get_http_version().encode()
     lines = (b"%b: %b\r\n" % field for field in headers if field[0] != b"upgrade")
     return b"%b %b HTTP/%b\r\n%b\r\n" % (parser.get_method(), url, version, b"".join(lines))
 
 
-def origin_form(url: bytes, headers: Fields) -> bytes:
+def origin_form(url: bytes, headers: HeaderList) -> bytes:
     """Return the path and query of a target; write the host of an absolute one to `headers`."""
     absolute = _ABSOLUTE.fullmatch(url)
     if absolute is None:
@@ -104,3 +107,34 @@ def closing(cycle: RequestResponseCycle, app: ASGIApp) -> ASGIApp:
         await app(scope, receive, send)
 
     return run
+
+
+# MERGED Sends a complete response with one write.
+# MERGED
+# MERGED uvicorn writes the head and the body separately. Each write costs a TLS record, a system call, and a
+# MERGED wake-up of the client.
+
+
+def write_response(
+    cycle: RequestResponseCycle, status: int, headers: HeaderList, body: bytes
+) -> bool:
+    """Send a response whose `headers` have its length. Return False for uvicorn to send it.
+
+    Only uvicorn handles connections that close or accept no bytes, HEAD, and malformed headers.
+    """
+    if (
+        cycle.response_started
+        or cycle.disconnected
+        or cycle.waiting_for_100_continue
+        or not cycle.keep_alive
+        or cycle.flow.write_paused
+        or cycle.scope["method"] == "HEAD"
+        or HEADER_VALUE_RE.search(b"".join([value for _, value in headers]))
+    ):
+        return False
+    lines = [b"%b: %b\r\n" % field for field in (*cycle.default_headers, *headers)]
+    cycle.transport.write(b"".join([STATUS_LINE[status], *lines, b"\r\n", body]))
+    cycle.response_started = cycle.response_complete = True
+    cycle.message_event.set()
+    cycle.on_response()
+    return True

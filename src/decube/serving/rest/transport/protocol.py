@@ -24,25 +24,25 @@ from typing import TYPE_CHECKING, Any, cast
 import httptools
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
-from decube.serving.rest.clients import client_facts
-from decube.serving.rest.complete import respond
-from decube.serving.rest.connection import (
+from decube.serving.rest.errors import error_body
+from decube.serving.rest.transport.connection import (
     BREAK_OFF,
     IS_CLOSING,
     RESPOND,
     TAKE_OVER,
     WHEN_GONE,
     Received,
+    peer_extensions,
 )
-from decube.serving.rest.errors import error_body
-from decube.serving.rest.framing import (
-    Refusal,
+from decube.serving.rest.transport.framing import (
+    ProtocolError,
     closing,
     framing_error,
     malformed,
     needs_closing,
     origin_form,
     without_upgrade,
+    write_response,
 )
 
 if TYPE_CHECKING:
@@ -54,14 +54,14 @@ if TYPE_CHECKING:
     from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
     from uvicorn.server import ServerState
 
-    from decube.serving.rest.framing import Fields
+    from decube.serving.rest.transport.framing import HeaderList
 
 RETRY_AFTER_S = 1
 TCP_KEEP_ALIVE_IDLE_S = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class ConnectionLimits:
     """The limits of a connection, which the module describes."""
 
     timeout_s: float
@@ -80,7 +80,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
 
     def __init__(
         self,
-        bounds: Bounds,
+        bounds: ConnectionLimits,
         config: Config,
         server_state: ServerState,
         app_state: dict[str, Any],
@@ -92,7 +92,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         self._in_message = False
         self._is_streamed = False
         self._head_bytes = 0
-        self._refusal: Refusal | None = None
+        self._refusal: ProtocolError | None = None
         self._request_deadline: asyncio.TimerHandle | None = None
         self._write_deadline: asyncio.TimerHandle | None = None
         self._unwritten = 0
@@ -112,7 +112,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
             return
         super().connection_made(transport)
         self._extensions = {
-            **client_facts(transport),
+            **peer_extensions(transport),
             BREAK_OFF: self._close,
             RESPOND: self._respond,
             TAKE_OVER: self._take_over,
@@ -211,14 +211,16 @@ class BoundedHttpProtocol(HttpToolsProtocol):
             app = closing(cycle, app)
         super()._start_asgi_task(cycle, app)  # type: ignore[arg-type]  # the same type, defined twice
 
-    def _respond(self, status: int, headers: Fields, body: bytes) -> bool:
-        return self._answered is not None and respond(self._answered, status, headers, body)
+    def _respond(self, status: int, headers: HeaderList, body: bytes) -> bool:
+        return self._answered is not None and write_response(self._answered, status, headers, body)
 
-    def _headers_too_large(self) -> Refusal:
+    def _headers_too_large(self) -> ProtocolError:
         limit = self._bounds.header_bytes_max
-        return Refusal(431, "too_large", f"request line and headers have more than {limit} bytes")
+        return ProtocolError(
+            431, "too_large", f"request line and headers have more than {limit} bytes"
+        )
 
-    def _refuse(self, refusal: Refusal) -> None:
+    def _refuse(self, refusal: ProtocolError) -> None:
         """Send an error and close, but not before the responses to earlier requests."""
         cycle = cast("RequestResponseCycle | None", self.cycle)
         if self._in_head and cycle is not None and not cycle.response_complete:
@@ -241,7 +243,9 @@ class BoundedHttpProtocol(HttpToolsProtocol):
             self._close()
             return
         timeout_s = self._bounds.timeout_s
-        self._refuse(Refusal(408, "timeout", f"the request did not arrive within {timeout_s:g} s"))
+        self._refuse(
+            ProtocolError(408, "timeout", f"the request did not arrive within {timeout_s:g} s")
+        )
 
     def _is_answering(self) -> bool:
         cycle = cast("RequestResponseCycle | None", self.cycle)

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.serving.rest.errors import ErrorBody
+from decube.serving.rest.openapi.schemas import ANNOTATIONS, BINARY
 from decube.serving.rest.operations import COMMON_PARAMETERS, Operation, ref
 from decube.serving.rest.parameters import Path
 from decube.serving.rest.routing import STORE_ERRORS
-from decube.serving.rest.schemas import ANNOTATIONS, BINARY
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -14,20 +14,25 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
+
 from decube.access.web_sessions import SESSION_START
+from decube.kit.addresses import Address
 from decube.kit.errors import DecubeError
-from decube.serving.rest.access import RestAccess
-from decube.serving.rest.clients import with_facts
-from decube.serving.rest.conditions import IF_MATCH, IF_NONE_MATCH, ConditionalRead
+from decube.model.names import shown
+from decube.serving.rest.access import RestAccess, set_session
 from decube.serving.rest.cors import Cors
-from decube.serving.rest.errors import REQUEST_ID_KEY, Problem, error_answer
+from decube.serving.rest.errors import REQUEST_ID_KEY, HttpError, error_response
 from decube.serving.rest.headers import HEADERS_KEY, join_repeated
-from decube.serving.rest.hosts import HostCheck
-from decube.serving.rest.metrics import RestMetrics
+from decube.serving.rest.preconditions import IF_MATCH, IF_NONE_MATCH, ConditionalRead
 from decube.serving.rest.responses import STREAMED, Headers, Response
-from decube.serving.rest.stream_socket import StreamSocket
-from decube.serving.rest.web_session import set_session
-from decube.serving.rest.websocket import check_origin, is_websocket, with_headers_of_page
+from decube.serving.rest.transport.connection import with_peer_identity
+from decube.serving.rest.websocket import (
+    StreamSocket,
+    check_origin,
+    is_websocket,
+    move_headers_from_subprotocols,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -43,8 +48,8 @@ if TYPE_CHECKING:
         Send,
     )
 
-    from decube.serving.rest.dependencies import RestDependencies
-    from decube.serving.rest.direct import DirectRoutes
+    from decube.serving.rest.app import FastPath
+    from decube.serving.rest.dependencies import RestDependencies, RestOptions
 
 _REQUEST_ID: Final = re.compile(rb"[A-Za-z0-9._~+/=-]{1,128}")
 _ALL_METHODS: Final = (b"allow", b"GET, HEAD, POST, PUT, DELETE, OPTIONS")
@@ -52,13 +57,13 @@ _NO_CONTENT: Final = 204
 _INTERNAL_ERROR: Final = 500
 
 
-class Front:
+class RestMiddleware:
     """The application that uvicorn runs."""
 
     def __init__(
         self,
         app: Litestar,
-        direct: DirectRoutes,
+        direct: FastPath,
         mounts: Mapping[str, ASGIApp],
         dependencies: RestDependencies,
     ) -> None:
@@ -113,9 +118,9 @@ class Front:
             elif scope["method"] == "GET" and (IF_NONE_MATCH in headers or IF_MATCH in headers):
                 send = ConditionalRead(scope, receive, send).send
             await app(scope, receive, send)
-        except (Problem, DecubeError) as error:
+        except (HttpError, DecubeError) as error:
             # Raised above, before the response: the application answers its own.
-            answer = error_answer(error, self._body_bytes_max, request_id.decode())
+            answer = error_response(error, self._body_bytes_max, request_id.decode())
             await answer(scope, receive, exchange.send)
         finally:
             # A mounted application has its own metrics and audit entries.
@@ -129,7 +134,7 @@ class Front:
         """Replace the token of a web page by the credential that it stands for."""
         if is_websocket(scope):
             check_origin(headers.get(b"origin"), headers.get(b"host", b""), self._cors)
-            with_headers_of_page(headers)
+            move_headers_from_subprotocols(headers)
             scope = {**scope, "headers": list(headers.items())}
         if not headers.get(b"authorization", b"").startswith(SESSION_START):
             return scope
@@ -138,7 +143,7 @@ class Front:
         set_session(scope, self._web_sessions, token)
         if credential.authorization:
             headers[b"authorization"] = credential.authorization
-        return {**with_facts(scope, credential.facts), "headers": list(headers.items())}
+        return {**with_peer_identity(scope, credential.facts), "headers": list(headers.items())}
 
     def _mounted(self, scope: HTTPScope) -> ASGIApp | None:
         """Return the application of a part that serves all paths below a prefix."""
@@ -151,7 +156,7 @@ class Front:
         return app
 
     def _options_answer(self, path: str, headers: Mapping[bytes, bytes]) -> Response | None:
-        """Return the response to a preflight or `OPTIONS *`, or None. Raises `Problem`."""
+        """Return the response to a preflight or `OPTIONS *`, or None. Raises `HttpError`."""
         answer = self._cors.preflight(headers)
         if answer is None and path == "*":
             return Response(_NO_CONTENT, b"", (_ALL_METHODS,))
@@ -227,3 +232,108 @@ class _Exchange:
         except DecubeError:
             self._is_refused = True
             raise
+
+
+# MERGED Checks the `Host` header.
+# MERGED
+# MERGED HTTP/1.1 requires exactly one (RFC 9112, 3.2). On a loopback listener it must also be a name of
+# MERGED loopback. A web page can let its own name resolve to 127.0.0.1 (DNS rebinding). For the browser, an
+# MERGED API there is then the page's own site, which it may read and write. The browser still sends the
+# MERGED page's name as `Host`. Other listeners accept all names, because they can have names that only their
+# MERGED operator knows.
+
+_ACCEPTED_MAX: Final = 256
+_BAD_REQUEST, _MISDIRECTED_REQUEST = 400, 421
+_HOST: Final = re.compile(rb"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+;=%-]*)(:[0-9]*)?")
+
+
+class HostCheck:
+    """Remembers some accepted values, so that a check is one look-up."""
+
+    def __init__(self, options: RestOptions) -> None:
+        self._is_loopback = options.listen.is_loopback
+        self._names = {
+            "localhost",
+            options.listen.host.lower(),
+            *map(str.lower, options.allowed_hosts),
+        }
+        self._accepted: set[bytes] = set()
+
+    def check(self, host: bytes | None, http_version: str) -> None:
+        """Raise `HttpError` for a missing, malformed or foreign host."""
+        if host in self._accepted:
+            return
+        if host is None:
+            if http_version == "1.0":
+                return
+            raise HttpError(_BAD_REQUEST, "invalid", "header host is missing", field="host")
+        text = host.decode("latin-1")
+        if not _HOST.fullmatch(host):
+            message = f"header host {shown(text)} is not a host with an optional port"
+            raise HttpError(_BAD_REQUEST, "invalid", message, field="host")
+        if self._is_loopback and host and not self._is_own(_without_port(text).lower()):
+            raise HttpError(
+                _MISDIRECTED_REQUEST,
+                "wrong_host",
+                f"host {shown(text)} is not a name of this API: a listener on loopback accepts "
+                "localhost, loopback addresses and the names in api.rest.allowed_hosts",
+            )
+        if len(self._accepted) < _ACCEPTED_MAX:
+            self._accepted.add(host)
+
+    def _is_own(self, name: str) -> bool:
+        return name in self._names or name.endswith(".localhost") or Address(name, 0).is_loopback
+
+
+def _without_port(host: str) -> str:
+    if host.startswith("["):
+        return host[1:].partition("]")[0]
+    return host.rpartition(":")[0] if host.count(":") == 1 else host
+
+
+# MERGED Metrics of the REST API. Every label has a limited set of values.
+
+_METHODS = frozenset({"GET", "POST", "PUT", "DELETE", "OPTIONS", "HEAD", "PATCH"})
+_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
+_NO_ROUTE = "none"
+
+# The creation time of each series would double the size of the page.
+disable_created_metrics()  # type: ignore[no-untyped-call]
+
+
+class RestMetrics:
+    """Counts requests. It keeps labelled metrics, because a look-up takes longer than counting."""
+
+    def __init__(self, registry: CollectorRegistry) -> None:
+        labels = ("status", "method", "route")
+        self._requests = Counter(
+            "decube_http_requests", "Requests answered", labels, registry=registry
+        )
+        self._durations = Histogram(
+            "decube_http_request_duration_seconds",
+            "Time from a request's headers to the end of its answer, watches left out",
+            ("method", "route"),
+            registry=registry,
+            buckets=_BUCKETS_S,
+        )
+        self._counters: dict[tuple[int, str, str], Counter] = {}
+        self._timers: dict[tuple[str, str], Histogram] = {}
+
+    def count(self, scope: HTTPScope, status: int, duration_s: float | None) -> None:
+        """Count one request, and its duration if there is one."""
+        method = scope["method"]
+        # The framework adds the template of the route, like "/api/v1/pods/{name}".
+        route = scope.get("path_template") or _NO_ROUTE
+        counter = self._counters.get((status, method, route))
+        if counter is None:
+            label = method if method in _METHODS else "other"
+            counter = self._requests.labels(str(status), label, route)
+            if label == method:
+                self._counters[status, method, route] = counter
+        counter.inc()
+        if duration_s is None or method not in _METHODS:
+            return
+        timer = self._timers.get((method, route))
+        if timer is None:
+            timer = self._timers[method, route] = self._durations.labels(method, route)
+        timer.observe(duration_s)

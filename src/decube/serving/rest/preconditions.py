@@ -12,18 +12,24 @@ Proxies that compress a response mark its tag: nginx sends `W/"12"`, Apache and 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, cast
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
+from decube.kit.errors import Conflict, Invalid, NotFound
 from decube.model.names import shown
-from decube.serving.rest.errors import Problem, error_body
+from decube.model.resource_versions import parse_resource_version
+from decube.objects.objects import ATTEMPTS_MAX
+from decube.serving.rest.errors import HttpError, error_body
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from litestar import Request
     from litestar.types import Message, Receive, Scope, Send
+
+    from decube.model.metadata import Resource
 
 CHECKS_CONDITIONS: Final = "checks_conditions"
 """Option of handlers that check the conditions of a write themselves."""
@@ -44,13 +50,13 @@ _KEPT_WHEN_NOT_MODIFIED: Final = frozenset(
 )
 
 
-class Tags:
+class ETags:
     """The value of `If-Match` or `If-None-Match`: some tags, or any."""
 
     __slots__ = ("is_any", "values")
 
     def __init__(self, field: bytes, value: bytes) -> None:
-        """Read the value. Raises `Problem`."""
+        """Read the value. Raises `HttpError`."""
         self.is_any = value.strip() == _ANY
         self.values = frozenset[str]() if self.is_any else _read_tags(field, value)
 
@@ -59,10 +65,10 @@ class Tags:
         return self.is_any or tag in self.values
 
 
-def read_tags(headers: Mapping[bytes, bytes], field: bytes) -> Tags | None:
-    """Return the tags of a header field, or None if it is absent. Raises `Problem`."""
+def read_tags(headers: Mapping[bytes, bytes], field: bytes) -> ETags | None:
+    """Return the tags of a header field, or None if it is absent. Raises `HttpError`."""
     value = headers.get(field)
-    return None if value is None else Tags(field, value)
+    return None if value is None else ETags(field, value)
 
 
 def _read_tags(field: bytes, value: bytes) -> frozenset[str]:
@@ -81,15 +87,15 @@ def _read_tags(field: bytes, value: bytes) -> frozenset[str]:
     return frozenset(tags)
 
 
-def _malformed(field: bytes, value: bytes) -> Problem:
+def _malformed(field: bytes, value: bytes) -> HttpError:
     name = "If-Match" if field == IF_MATCH else "If-None-Match"
     text = shown(value.decode("latin-1"))
     message = f'{name} {text} is not a list of ETags like "12", nor *'
-    return Problem(_BAD_REQUEST, "invalid", message, field=name)
+    return HttpError(_BAD_REQUEST, "invalid", message, field=name)
 
 
 def refuse_unchecked(request: Request[Any, Any, Any]) -> None:
-    """Refuse a write under a condition that its handler does not check. Raises `Problem`."""
+    """Refuse a write under a condition that its handler does not check. Raises `HttpError`."""
     headers = headers_of(request.scope)
     method = request.scope["method"]
     if method in ("GET", "OPTIONS") or request.route_handler.opt.get(CHECKS_CONDITIONS):
@@ -103,16 +109,16 @@ def refuse_unchecked(request: Request[Any, Any, Any]) -> None:
         raise precondition_failed("If-None-Match: * allows no deletion")
 
 
-def precondition_failed(message: str, **details: object) -> Problem:
+def precondition_failed(message: str, **details: object) -> HttpError:
     """Return the error of a condition that does not hold."""
-    return Problem(_PRECONDITION_FAILED, "precondition_failed", message, **details)
+    return HttpError(_PRECONDITION_FAILED, "precondition_failed", message, **details)
 
 
 class ConditionalRead:
     """Sends the response to a GET, or 304 or 412 in its place."""
 
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Read the conditions. Raises `Problem`."""
+        """Read the conditions. Raises `HttpError`."""
         headers = headers_of(scope)
         self._expected = read_tags(headers, IF_MATCH)
         self._known = read_tags(headers, IF_NONE_MATCH)
@@ -141,3 +147,78 @@ class ConditionalRead:
             kept = [header for header in headers if header[0] in _KEPT_WHEN_NOT_MODIFIED]
             return Response(_NOT_MODIFIED, b"", kept)
         return None
+
+
+# MERGED Writes of objects under conditions: `If-Match`, `If-None-Match` and `resource_version`.
+# MERGED
+# MERGED The ETag of an object is its resource version. The store compares one version in the transaction
+# MERGED that writes. Any other condition is checked against the current version, and the write happens only
+# MERGED at that version. If another writer is faster, the check is repeated.
+
+Result = TypeVar("Result")
+
+_ABSENT = "0"
+"""A version that no stored object has."""
+
+
+@dataclass(frozen=True, slots=True)
+class WriteCondition:
+    """The versions at which a write may happen, and those at which it must not."""
+
+    expected: frozenset[str] | None
+    excluded: ETags | None
+
+    async def write(
+        self,
+        noun: str,
+        read: Callable[[], Awaitable[Resource]],
+        write: Callable[[str], Awaitable[Result]],
+    ) -> Result:
+        """Write if the condition holds. `write` accepts the only version to change, "" for any.
+
+        `read` returns the current object or raises `NotFound`. This raises `Conflict` for
+        `expected` and `HttpError` (412) for `excluded`.
+        """
+        if self.excluded is None and (self.expected is None or len(self.expected) == 1):
+            return await write("".join(self.expected or ()))
+        for _ in range(ATTEMPTS_MAX):
+            current = await _version(read)
+            if self.expected is not None and current not in (*self.expected, _ABSENT):
+                return await write(max(self.expected, key=int))
+            if self.excluded is not None and current != _ABSENT and self.excluded.match(current):
+                raise precondition_failed(
+                    f"the {noun} exists at resource version {current}, which "
+                    "If-None-Match excludes",
+                    resource_version=current,
+                )
+            try:
+                return await write(current)
+            except Conflict:
+                if self.expected is not None:
+                    raise
+        raise Conflict(f"other writers changed the {noun} {ATTEMPTS_MAX} times: try again")
+
+
+def read_condition(scope: Scope, *versions: str) -> WriteCondition:
+    """Read the condition of a request; `versions` are those in its query and body, "" for none."""
+    headers = headers_of(scope)
+    tags = read_tags(headers, IF_MATCH)
+    expected = None
+    if tags is not None and not tags.is_any:
+        expected = frozenset(tag for tag in tags.values if tag.isascii() and tag.isdigit())
+        if not expected:
+            raise Invalid('If-Match has no ETag of an object, like "12"', field="If-Match")
+    named = frozenset(str(parse_resource_version(version)) for version in versions if version)
+    if len(named) > 1 or (expected is not None and not named <= expected):
+        differing = ", ".join(sorted(named | (expected or frozenset())))
+        raise Invalid(
+            f"resource_version and If-Match differ: {differing}", field="resource_version"
+        )
+    return WriteCondition(named or expected, read_tags(headers, IF_NONE_MATCH))
+
+
+async def _version(read: Callable[[], Awaitable[Resource]]) -> str:
+    try:
+        return str((await read()).metadata.resource_version)
+    except NotFound:
+        return _ABSENT
