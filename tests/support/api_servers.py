@@ -195,7 +195,7 @@ class OwnApi:
         self.guard, self.feeds = Owners(), WatchCaches(leases)
         known = Listers(leases, self.feeds, clock)
         reviewing = known if is_reviewed else None
-        self.resources = Registry(leases, clock, SequentialIds(), leases, known=reviewing)
+        self.resources = Registry(leases, clock, SequentialIds(), leases, listers=reviewing)
         routes = Routes(
             leases,
             self.resources,

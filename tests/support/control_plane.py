@@ -41,7 +41,7 @@ class ControlPlane:
         self.api = OwnApi(store, is_reviewed=True)
         self.feeds = self.api.feeds
         known = Listers(store, self.feeds, self.clock)
-        self.resources = Registry(store, self.clock, RandomIds(), known=known)
+        self.resources = Registry(store, self.clock, RandomIds(), listers=known)
         self.supervisor = Supervisor(self.clock)
         self.health = OrchestratorHealth(self.feeds, self.supervisor)
 
@@ -73,7 +73,7 @@ class ControlPlane:
         """Return the cached objects whose names have a prefix."""
         found = kind_named(kind)
         rows = [entry.row for entry in self.feeds.of(found).cache.entries()]
-        named = [row for row in rows if found.identity(row.key)[1].startswith(prefix)]
+        named = [row for row in rows if found.parse_key(row.key)[1].startswith(prefix)]
         return [decode(found, row.value, row.mod_revision) for row in named]
 
     def events(self, kind: str, reason: str) -> list[str]:

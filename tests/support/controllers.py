@@ -169,7 +169,7 @@ async def cluster(
             found.controllers = found.start()
             tasks = [
                 group.create_task(feeds.run(), name="feeds"),
-                group.create_task(feeds.relations.run(), name="relations"),
+                group.create_task(feeds.owner_graph.run(), name="relations"),
                 group.create_task(found.run_pods(), name="agent"),
             ]
             for planner in planners(feeds, ""):

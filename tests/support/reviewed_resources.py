@@ -29,7 +29,7 @@ async def opened() -> AsyncIterator[Registry]:
     async with embedded() as store, asyncio.TaskGroup() as tasks:
         feeds, clock = WatchCaches(store), SystemClock()
         running = tasks.create_task(feeds.run())
-        resources = Registry(store, clock, RandomIds(), known=Listers(store, feeds, clock))
+        resources = Registry(store, clock, RandomIds(), listers=Listers(store, feeds, clock))
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         yield resources

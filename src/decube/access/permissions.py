@@ -68,3 +68,13 @@ def namespace_wanted(given: str) -> str:
 
 PUBLIC: Final = Permission("get", "public")
 """Routes for everybody: health checks, the index, the documentation."""
+
+
+def denial_message(user: str, attributes: Attributes) -> str:
+    """Return kube-apiserver's message for a request that the user is not authorized to make."""
+    permission, namespace = attributes.permission, attributes.namespace
+    scope = f'in the namespace "{namespace}"' if namespace else "at the cluster scope"
+    return (
+        f'User "{user}" cannot {permission.verb} resource "{permission.resource}" in API group '
+        f'"{permission.group}" {scope}'
+    )

@@ -152,4 +152,4 @@ async def _ensure(resources: Registry, kind: ResourceKind, item: Object) -> None
     except StatusError as error:
         if error.reason != "AlreadyExists":
             name = metadata["name"]
-            _log.warning("cannot create", kind=kind.title, name=name, reason=error.message)
+            _log.warning("cannot create", kind=kind.group_resource, name=name, reason=error.message)

@@ -44,7 +44,7 @@ class OrchestratorHealth(Collector):
             "Stored Kubernetes objects that cannot be read",
             labels=["resource"],
         )
-        counts = Counter(kind.title for kind in self._feeds.unreadable().values())
+        counts = Counter(kind.group_resource for kind in self._feeds.unreadable().values())
         for resource, count in counts.items():
             unreadable.add_metric([resource], count)
         yield unreadable

@@ -175,7 +175,7 @@ class OrchestratorPart(Part):
 
     def _resources_of(self, store: Store) -> Registry:
         sealed = EncryptingStore(store, self._encryption)
-        return Registry(sealed, self._clock, RandomIds(), self._leases, known=self._known)
+        return Registry(sealed, self._clock, RandomIds(), self._leases, listers=self._known)
 
     async def _lead(self, resources: Registry, store: Store) -> None:
         # First, so that the API is ready only with all of them. "bootstrap" reports a failure.

@@ -113,7 +113,7 @@ async def _run_samples(plane: ControlPlane, name: str) -> None:
         "the claim is bound": lambda: status("PersistentVolumeClaim").get("phase") == "Bound",
         "the StatefulSet has a pod": lambda: status("StatefulSet").get("replicas"),
         "the Job has a pod": lambda: status("Job").get("active"),
-        "the definition is served": lambda: plane.feeds.catalogue.named(
+        "the definition is served": lambda: plane.feeds.catalogue.find_by_kind(
             "example.com", name.title()
         ),
         "the Service has endpoints": lambda: plane.all("EndpointSlice", name),
@@ -134,7 +134,7 @@ async def _damage(plane: ControlPlane, rng: random.Random) -> list[tuple[Resourc
     """Store damaged copies of the objects of every kind, and return their keys."""
     rows = []
     for kind in _KINDS:
-        await plane.feeds.begin(kind)
+        await plane.feeds.wait_until_synced(kind)
         originals = _originals(plane, kind)
         for number in range(_COPIES + 1):
             item, name = rng.choice(originals), f"bad{number}"
@@ -166,7 +166,7 @@ async def test_damaged_objects_fail_alone(seed: int) -> None:
         for kind in _KINDS:
             for accept in ("application/json", _TABLE):
                 listed = await plane.api.answer(Request("GET", _url(kind), accept=accept))
-                assert listed.status == 200, (kind.title, listed.item)
+                assert listed.status == 200, (kind.group_resource, listed.item)
         for path in ("/apis", "/openapi/v3", "/openapi/v3/apis/example.com/v1"):
             assert (await plane.api.answer(Request("GET", path))).status == 200, path
         pod = sample("Pod", "limited", "first")
@@ -177,7 +177,7 @@ async def test_damaged_objects_fail_alone(seed: int) -> None:
         assert "unreadable objects: " in plane.health.problem()
 
         for kind, key in damaged:
-            namespace, name = kind.identity(key)
+            namespace, name = kind.parse_key(key)
             path = f"{_url(kind, namespace)}/{name}?gracePeriodSeconds=0"
             deleted = await plane.api.answer(Request("DELETE", path))
             assert deleted.status in (200, 404), (key, deleted.item)

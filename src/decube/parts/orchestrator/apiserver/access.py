@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.authorization.rules import ALL
 from decube.access.guard import Presented
-from decube.access.permissions import Attributes, Permission
+from decube.access.permissions import Attributes, Permission, denial_message
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.apiserver.impersonation import HEADERS, impersonated
 from decube.parts.orchestrator.identity.join_tokens import is_join_token
-from decube.parts.orchestrator.model.errors import StatusError, denial, forbidden
+from decube.parts.orchestrator.model.errors import StatusError, forbidden
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.serving.open_streams import Permit
@@ -117,12 +117,12 @@ class Access:
         permission = Permission(cast("Verb", target.verb), f"{kind.resource}{part}", kind.group)
         name = target.name or selected_name(target.verb, query)
         # A namespace is in itself, so its own roles can allow to read it.
-        namespace = target.name if kind.title == "namespaces" else target.namespace
+        namespace = target.name if kind.group_resource == "namespaces" else target.namespace
         action = Attributes(permission, namespace, name)
         try:
             self._guard.check(user, action)
         except (Denied, Unauthenticated) as error:
-            raise forbidden(kind, name, denial(user.name, action)) from error
+            raise forbidden(kind, name, denial_message(user.name, action)) from error
 
     def check_approval(self, user: User, request: Object) -> None:
         """Check that a user may approve requests to this signer. Raises `StatusError`."""

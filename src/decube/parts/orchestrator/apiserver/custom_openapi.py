@@ -14,11 +14,13 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.model import schema
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
 _META: Final = "io.k8s.apimachinery.pkg.apis.meta.v1."
 _SHARED_FROM: Final = "apis_scheduling.k8s.io_v1.json.gz"
@@ -52,7 +54,7 @@ def custom_hashes(catalogue: Catalogue) -> dict[str, str]:
     for kind in catalogue:
         if kind.custom is not None:
             digest = found.setdefault(f"apis/{kind.api_version}", hashlib.sha256())
-            digest.update(f"{kind.kind} {kind.custom.digest}".encode())
+            digest.update(f"{kind.kind} {kind.custom.schema_digest}".encode())
     return {path: digest.hexdigest() for path, digest in found.items()}
 
 
@@ -81,7 +83,7 @@ def custom_document(catalogue: Catalogue, path: str) -> dict[str, Any]:
 def _schema(kind: ResourceKind) -> dict[str, Any]:
     """Return the schema of the objects."""
     custom = kind.custom
-    source = custom.schema.source if custom is not None else {}
+    source = compiled_schema(custom).root.source if custom is not None else {}
     identity = {name: {"type": "string", "description": text} for name, text in _TEXTS.items()}
     fields = {**source.get("properties", {}), **identity, "metadata": _METADATA}
     about = {"x-kubernetes-group-version-kind": [_identity(kind)]}

@@ -61,7 +61,7 @@ class Deletions:
             return await self._delete_all(target, request, options, client)
         kind = target.kind
         item, is_gone = await self._resources.delete(kind, *target.place, options, client)
-        if not is_gone or kind.title in _RETURNED:
+        if not is_gone or kind.group_resource in _RETURNED:
             return json_answer(item)
         details = {
             "name": target.name,
@@ -95,7 +95,7 @@ class Deletions:
                 listing.unreadable.clear()
             for key in keys:
                 try:
-                    await self._resources.delete(kind, *kind.identity(key), options, client)
+                    await self._resources.delete(kind, *kind.parse_key(key), options, client)
                 except StatusError as error:
                     if error.reason != "NotFound":
                         raise

@@ -9,7 +9,8 @@ from decube.parts.orchestrator.apiserver.answers import Answer, json_answer
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
 _NAMES_MAX: Final = 2
 """A group and a version."""

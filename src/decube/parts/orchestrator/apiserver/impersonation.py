@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from decube.access.authorization.types import SERVICE_ACCOUNT_PREFIX
-from decube.access.permissions import Attributes, Permission
+from decube.access.permissions import Attributes, Permission, denial_message
 from decube.access.users import ANONYMOUS, UNAUTHENTICATED, User, groups_of_user
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.identity.account_tokens import groups_of_account
-from decube.parts.orchestrator.model.errors import StatusError, bad_request, denial
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
@@ -60,5 +60,5 @@ def _check(guard: Guard, user: User, action: Attributes) -> None:
     except (Denied, Unauthenticated) as error:
         wanted = action.permission
         title = f"{wanted.resource.partition('/')[0]}.{wanted.group}".removesuffix(".")
-        text = f'{title} "{action.name}" is forbidden: {denial(user.name, action)}'
+        text = f'{title} "{action.name}" is forbidden: {denial_message(user.name, action)}'
         raise StatusError("Forbidden", text) from error

@@ -46,7 +46,7 @@ def _warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
     keys = sorted(unreadable)[:_WARNINGS_MAX]
     warnings = [unreadable_message(kind, key, unreadable[key]) for key in keys]
     if more := len(unreadable) - len(keys):
-        warnings.append(f"{more} more {kind.title} are unreadable")
+        warnings.append(f"{more} more {kind.group_resource} are unreadable")
     return warnings
 
 

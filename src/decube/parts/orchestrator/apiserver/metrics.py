@@ -102,10 +102,10 @@ class Metrics:
     def _item(self, target: Target, entry: Entry[ObjectView]) -> Object | None:
         """Return what is measured of a node or pod, None without a recent report."""
         if target.kind.is_namespaced:
-            place = PODS.identity(entry.row.key)
+            place = PODS.parse_key(entry.row.key)
             found = self._usage.of_pod(entry.view.spec.node_name, *place)
         else:
-            place = NODES.identity(entry.row.key)
+            place = NODES.parse_key(entry.row.key)
             found = self._usage.of_node(place[1])
         if found is None:
             return None

@@ -130,7 +130,7 @@ class NodeAccess:
 
     def _is_needed(self, node: str, target: Target, query: Mapping[str, str]) -> bool:
         """Return whether a pod of the node refers to an object."""
-        title, name = target.kind.title, target.name
+        title, name = target.kind.group_resource, target.name
         if not name:
             # A watch of one object, as kubelets have it.
             selector = query.get("fieldSelector", "")
@@ -174,7 +174,7 @@ class NodeAccess:
 
 def _is_general(target: Target) -> bool:
     """Return whether each agent may do something."""
-    title = target.kind.title
+    title = target.kind.group_resource
     if target.verb == "create":
         return title in _CREATED and not target.subresource
     if title in ("events", "events.events.k8s.io"):
@@ -191,8 +191,8 @@ def _is_about_volumes(node: str, target: Target, query: Mapping[str, str]) -> bo
 
 def _is_own(node: str, target: Target) -> bool:
     """Return whether a request is about the node of an agent, or its lease."""
-    if target.kind.title == "leases.coordination.k8s.io" and target.namespace == _LEASES:
+    if target.kind.group_resource == "leases.coordination.k8s.io" and target.namespace == _LEASES:
         is_own = target.name == node and target.verb in ("get", "update", "patch", "delete")
         return is_own or target.verb == "create"
-    is_known = (target.verb, target.subresource) in _OWN.get(target.kind.title, ())
+    is_known = (target.verb, target.subresource) in _OWN.get(target.kind.group_resource, ())
     return is_known and target.name == node

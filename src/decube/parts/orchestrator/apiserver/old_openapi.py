@@ -15,7 +15,7 @@ from decube.parts.orchestrator.apiserver.answers import Answer, json_answer
 from decube.parts.orchestrator.apiserver.custom_openapi import custom_schemas
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Catalogue
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
 _NEWER_PLACE, _PLACE = "#/components/schemas/", "#/definitions/"
 _ALTERNATIVES: Final = ("allOf", "anyOf", "not", "nullable", "oneOf")

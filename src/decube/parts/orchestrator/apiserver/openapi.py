@@ -14,7 +14,7 @@ from decube.parts.orchestrator.apiserver.old_openapi import old_answer
 from decube.parts.orchestrator.model import schema
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Catalogue
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
 _ROOT: Final = "/openapi/v3"
 _SUFFIX: Final = ".json.gz"

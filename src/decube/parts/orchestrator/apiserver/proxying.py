@@ -60,10 +60,10 @@ class Proxy:
     async def answer(self, target: Target, request: Incoming) -> Stream:
         """Pass a request on. Raises `StatusError`."""
         place = _place_of(target.name)
-        if target.kind.title == "pods":
+        if target.kind.group_resource == "pods":
             pod = await self._resources.get(PODS, target.namespace, place.name)
             port = _port(place.port or _first_port(pod))
-        elif target.kind.title == "services":
+        elif target.kind.group_resource == "services":
             pod, port = await self._endpoint(target.namespace, place)
         else:
             text = f"no agent offers proxy for {target.kind.resource} {target.name}"

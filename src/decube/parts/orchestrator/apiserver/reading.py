@@ -72,7 +72,7 @@ class Reads:
         return json_answer(self.table(target, query, [row], version))
 
     def _store_of(self, target: Target) -> Store:
-        return store_for(self._store, target.kind, self.known)
+        return store_for(self._store, target.kind, self.known.converter)
 
     def table(
         self, target: Target, query: Query, rows: list[KeyValue], metadata: dict[str, Any]
@@ -123,10 +123,10 @@ class Reads:
             is_wanted = query.flag("sendInitialEvents") or "sendInitialEvents" not in query
             present = lines.present(listing, rows) if is_wanted else None
         try:
-            subscription = await feed.open(target.namespace, lines.selection, seen)
+            subscription = await feed.subscribe(target.namespace, lines.selection, seen)
         except StatusError as error:
             return Pieces(_only(error_event(error)), is_endless=True)
-        request.at_end.callback(feed.close, target.namespace, lines.selection, subscription)
+        request.at_end.callback(feed.unsubscribe, target.namespace, lines.selection, subscription)
 
         async def events() -> AsyncGenerator[bytes]:
             if present is not None:
@@ -135,7 +135,7 @@ class Reads:
                     del text
             while (left_s := ends_s - self._clock.monotonic_s()) > 0 and not lines.has_failed:
                 changes = await subscription.next(min(left_s, _BOOKMARK_S))
-                if subscription.is_over:
+                if subscription.is_expired:
                     reason = "the changes were not read in time: list again"
                     yield error_event(StatusError("Expired", reason))
                     return
@@ -189,17 +189,17 @@ class _Lines:
         return b"".join(lines)
 
     def of_change(self, change: WatchEvent) -> bytes:
-        what = change.seen_by(self.selection)
+        what = change.type_for(self.selection)
         if not what:
             return b""
         if self._form == "object":
-            return change.line(what)
+            return change.encode(what)
         entry = change.before if change.after is None else change.after
         return b"" if entry is None else self.of_row(what, entry.row)
 
     async def _of_converted(self, change: WatchEvent) -> bytes:
         """Return the line of a change in the version of the kind. Raises `StatusError`."""
-        what = change.seen_by(self.selection)
+        what = change.type_for(self.selection)
         entry = change.before if change.after is None else change.after
         if not what or entry is None:
             return b""

@@ -12,7 +12,8 @@ from decube.kit.document_limits import DIGITS_MAX
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
 _VERBS: Final = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 _NAMESPACES: Final = "namespaces"

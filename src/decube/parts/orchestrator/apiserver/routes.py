@@ -140,7 +140,7 @@ class Routes:
         target = target_of(self._catalogue, request.method, request.path, request.query)
         if target is None:
             # It can be about a definition that has just been created.
-            await self._definitions.catch_up(await self._resources.revision())
+            await self._definitions.wait_until(await self._resources.revision())
             target = target_of(self._catalogue, request.method, request.path, request.query)
         if target is None:
             self.access.check_path(user, request)
@@ -152,13 +152,17 @@ class Routes:
         if is_about_usage(target):
             return await self._metrics.answer(target, request)
         if not is_review(target):
-            await self._feeds.begin(target.kind)
+            await self._feeds.wait_until_synced(target.kind)
         if target.verb in ("get", "list", "watch"):
             answer = await self._read(target, request)
         else:
             answer = await self._write(target, request, user)
         custom = target.kind.custom
-        warning = _DEPRECATED.get(target.kind.title, "") if custom is None else custom.warning
+        warning = (
+            _DEPRECATED.get(target.kind.group_resource, "")
+            if custom is None
+            else custom.deprecation_warning
+        )
         if warning and isinstance(answer, Answer):
             with_warnings(answer, (warning,))
         return answer
@@ -175,11 +179,11 @@ class Routes:
         options = write_options(target, request.query, request.header(b"user-agent"))
         options.user = user
         request.write_options = options
-        options.check_create = lambda: self.access.check(user, target._replace(verb="create"))
+        options.authorize_create = lambda: self.access.check(user, target._replace(verb="create"))
         if target.kind.group == ROLES and ADMINISTRATORS not in user.groups:
-            options.check_grant = partial(self._grants.check, user)
-        elif target.kind.title == "secrets":
-            options.check_grant = partial(self.access.check_secret, user)
+            options.authorize_grant = partial(self._grants.check, user)
+        elif target.kind.group_resource == "secrets":
+            options.authorize_grant = partial(self.access.check_secret, user)
         return options
 
     async def _write(self, target: Target, request: Incoming, user: User) -> Answer | Pieces:

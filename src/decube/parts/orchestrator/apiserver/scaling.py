@@ -53,7 +53,7 @@ class Scaling:
     ) -> Answer:
         """Replace or patch the scale of an object. Raises `Refused`."""
         body = await read_body(content, content_type)
-        sent, options.change_weight = body.value, patch_weight(body)
+        sent, options.patch_weight = body.value, patch_weight(body)
         if content_type.startswith(APPLY):
             return await self._apply(target, sent, options)
 

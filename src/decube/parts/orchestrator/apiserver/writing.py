@@ -84,11 +84,11 @@ class Writes:
     ) -> Answer:
         """Serve an update of a node lease, which is nearly always its next renewal."""
         key, renewal = LEASES.key(*target.place), parse_renewal(content, content_type, options)
-        if renewal is not None and (lease := await self._renewals.answer(key, renewal)):
+        if renewal is not None and (lease := await self._renewals.renew(key, renewal)):
             return json_answer(lease)
         answer = await self._answer(target, query, content, content_type, options)
         if renewal is not None and not options.warnings:
-            self._renewals.note(key, renewal)
+            self._renewals.remember(key, renewal)
         return answer
 
     async def _answer(
@@ -103,8 +103,8 @@ class Writes:
         if target.verb == "patch":
             check_patch_options(query, is_apply=is_apply)
         body = await read_body(content, content_type)
-        options.change_weight = patch_weight(body)
-        options.faults += body.faults
+        options.patch_weight = patch_weight(body)
+        options.strict_errors += body.faults
         if is_apply:
             answer = await self._apply(target, body.object(), options)
         elif target.verb == "create":
@@ -128,7 +128,7 @@ class Writes:
             await self._resources.bind((target.namespace, pod), item, options)
             return json_answer(_SUCCESS, _CREATED)
         ensure_name_and_namespace(kind, item, target.namespace or "default")
-        if kind.title == "nodes":
+        if kind.group_resource == "nodes":
             item = keep_pods_away(item)
         options.created_name = str(item["metadata"].get("name") or "")
         created = await self._resources.create(kind, item, options)
@@ -154,11 +154,11 @@ class Writes:
             # With a uid the client means an object that was deleted. A node is gone with its lease.
             is_new = not (metadata.get("uid") or target.namespace == NODE_LEASES)
             if (
-                not (is_missing and is_new and kind.title in _CREATED_BY_UPDATE)
+                not (is_missing and is_new and kind.group_resource in _CREATED_BY_UPDATE)
                 or target.subresource
             ):
                 raise
-        options.check_create()
+        options.authorize_create()
         metadata.pop("resourceVersion", None)
         return await self._create(target, item, options)
 

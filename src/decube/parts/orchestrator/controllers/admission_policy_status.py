@@ -22,8 +22,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
     from decube.parts.orchestrator.registry.service import Registry
@@ -63,13 +64,13 @@ class PolicyTypes:
             await cache.wait_until_loaded()
             seen = cache.revision
             for entry in list(cache.entries()):
-                self._controller.add(VALIDATING_ADMISSION_POLICIES.identity(entry.row.key)[1])
+                self._controller.add(VALIDATING_ADMISSION_POLICIES.parse_key(entry.row.key)[1])
             try:
                 async for events in cache.watch(seen):
                     for event in events:
                         if event.after is not None:
                             self._controller.add(
-                                VALIDATING_ADMISSION_POLICIES.identity(event.after.row.key)[1]
+                                VALIDATING_ADMISSION_POLICIES.parse_key(event.after.row.key)[1]
                             )
             except Compacted:
                 continue

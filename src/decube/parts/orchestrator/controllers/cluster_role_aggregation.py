@@ -35,7 +35,7 @@ class RoleAggregation:
     ) -> Iterable[ObjectKey]:
         """Return all aggregated roles."""
         return [
-            kind.identity(one.row.key) for one in world.entries(kind) if _FIELD in one.row.value
+            kind.parse_key(one.row.key) for one in world.entries(kind) if _FIELD in one.row.value
         ]
 
     def plan(self, item: Object, world: Snapshot) -> Plan:

@@ -53,7 +53,7 @@ class CustomResourceDefinitions:
         """Return all definitions of the group: a name can be free now."""
         group = name_of(world.read(kind, entry)).partition(".")[2]
         for other in world.entries(kind):
-            _, name = kind.identity(other.row.key)
+            _, name = kind.parse_key(other.row.key)
             if name.partition(".")[2] == group:
                 yield "", name
 
@@ -76,7 +76,7 @@ class CustomResourceDefinitions:
         listed = conditions.with_condition(item["status"].get("conditions") or [], new)
         status = {**item["status"], "conditions": listed}
         steps = [status_change(item, status)] if status != item["status"] else []
-        removals = [self._removal(entry) for entry in content if not entry.view.is_deleted]
+        removals = [self._removal(entry) for entry in content if not entry.view.is_terminating]
         return Plan([*steps, *removals[:_AT_ONCE]], _AGAIN_S)
 
     def _content(self, item: Object) -> Iterator[Entry[GraphNode]]:
@@ -94,8 +94,8 @@ class CustomResourceDefinitions:
         return check
 
     def _removal(self, entry: Entry[GraphNode]) -> Remove:
-        kind = self._relations.kind_at(entry.row.key)
-        return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
+        kind = self._relations.kind_of_key(entry.row.key)
+        return Remove(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
 
 
 def _with_names(item: Object, world: Snapshot) -> Object:

@@ -29,8 +29,9 @@ if TYPE_CHECKING:
 
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
     from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
 _SCALED: Final = {one.kind: one for one in (REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)}
@@ -55,14 +56,14 @@ class DisruptionBudgets:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the budgets of a pod, and all of a namespace for what scales pods."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is POD_DISRUPTION_BUDGETS:
             yield namespace, name
             return
         for one in world.entries_in(POD_DISRUPTION_BUDGETS, namespace):
             budget = world.read(POD_DISRUPTION_BUDGETS, one) if kind is PODS else None
             if budget is None or _selects(budget, entry.view.labels):
-                yield POD_DISRUPTION_BUDGETS.identity(one.row.key)
+                yield POD_DISRUPTION_BUDGETS.parse_key(one.row.key)
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new status."""
@@ -118,7 +119,7 @@ class DisruptionBudgets:
         }
         scales: list[int | None] = []
         for group, title, namespace, name in owners:
-            kind = self._catalogue and self._catalogue.named(group, title)
+            kind = self._catalogue and self._catalogue.find_by_kind(group, title)
             if kind and kind.custom is not None and kind.custom.scale is not None:
                 found = world.get(kind, namespace, name)
                 scales.append(

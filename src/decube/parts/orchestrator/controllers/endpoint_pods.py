@@ -43,7 +43,7 @@ def services_of(namespace: str, labels: Mapping[str, str], world: Snapshot) -> I
     for entry in world.entries_in(SERVICES, namespace):
         wanted = _selector_in(entry.row.value)
         if wanted and wanted.items() <= labels.items():
-            yield SERVICES.identity(entry.row.key)
+            yield SERVICES.parse_key(entry.row.key)
 
 
 @lru_cache(_SERVICES_MAX)

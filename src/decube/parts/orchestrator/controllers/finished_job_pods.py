@@ -37,9 +37,9 @@ class FinishedJobPods:
         if kind is PODS:
             owner = entry.view.controller
             if owner is None or owner.kind == JOBS.kind:
-                yield kind.identity(entry.row.key)
+                yield kind.parse_key(entry.row.key)
             return
-        job = world.get(JOBS, *kind.identity(entry.row.key))
+        job = world.get(JOBS, *kind.parse_key(entry.row.key))
         if job is None or finish_of(job):
             for pod in world.owned(PODS, world.read(kind, entry)):
                 yield pod["metadata"]["namespace"], pod["metadata"]["name"]

@@ -38,11 +38,11 @@ class LoadBalancers:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a Service, that of a slice, or for a node all of this type."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is NODES:
             for one in world.entries(SERVICES):
                 if _TYPE in one.row.value:
-                    yield SERVICES.identity(one.row.key)
+                    yield SERVICES.parse_key(one.row.key)
         else:
             yield (
                 namespace,

@@ -66,7 +66,7 @@ def planners(
         ClaimBinding(),
         ClaimProtection(feeds),
         CronJobs(),
-        CustomResourceDefinitions(feeds.relations),
+        CustomResourceDefinitions(feeds.owner_graph),
         DaemonSets(),
         Deployments(),
         DisruptionBudgets(feeds.catalogue),
@@ -78,7 +78,7 @@ def planners(
         LocalStorageClass(),
         LocalVolumes(),
         NamespaceContents(authority),
-        Namespaces(feeds.relations),
+        Namespaces(feeds.owner_graph),
         Nodes(),
         PodRanges(),
         Quotas(feeds),
@@ -120,9 +120,9 @@ def deleting_controllers(resources: Registry, feeds: WatchCaches, clock: Clock) 
     """Return the controllers that complete deletions. Several servers can run them at once."""
     planned = (
         ClaimProtection(feeds),
-        CustomResourceDefinitions(feeds.relations),
+        CustomResourceDefinitions(feeds.owner_graph),
         FinishedJobPods(),
-        Namespaces(feeds.relations),
+        Namespaces(feeds.owner_graph),
         VolumeProtection(),
     )
     return _with_garbage_collector(resources, feeds, clock, planned)
@@ -132,13 +132,13 @@ def _with_garbage_collector(
     resources: Registry, feeds: WatchCaches, clock: Clock, planned: Iterable[Planner]
 ) -> dict[str, Start]:
     def collect_garbage(status: ControllerStatus) -> Awaitable[None]:
-        return GarbageCollection(resources, feeds.relations, clock, status).run()
+        return GarbageCollection(resources, feeds.owner_graph, clock, status).run()
 
     def run_planner(planner: Planner, status: ControllerStatus) -> Awaitable[None]:
         return Running(planner, resources, feeds, clock, status).run()
 
     return {
-        "relations": lambda _: feeds.relations.run(),
+        "relations": lambda _: feeds.owner_graph.run(),
         "garbage-collector": collect_garbage,
         **{controller_name(planner): partial(run_planner, planner) for planner in planned},
     }

@@ -66,12 +66,12 @@ class Namespaces(OwnChanges):
         finalizers = item.get("spec", {}).get("finalizers", [])
         if not item["metadata"].get("deletionTimestamp") or FINALIZER not in finalizers:
             return Plan()
-        content = list(self._relations.content(name_of(item)))
+        content = list(self._relations.in_namespace(name_of(item)))
         if not content:
             return Plan([change_of(item, _finished, "finalize", self._is_empty(item))], _AGAIN_S)
-        pods = [entry for entry in content if self._relations.kind_at(entry.row.key) is PODS]
+        pods = [entry for entry in content if self._relations.kind_of_key(entry.row.key) is PODS]
         steps: list[Step] = [
-            self._removal(entry) for entry in pods or content if not entry.view.is_deleted
+            self._removal(entry) for entry in pods or content if not entry.view.is_terminating
         ]
         if not steps:
             status = {
@@ -87,19 +87,19 @@ class Namespaces(OwnChanges):
 
         async def check(_: Registry) -> bool:
             await self._relations.wait_until(Revision(int(item["metadata"]["resourceVersion"])))
-            return not any(self._relations.content(name_of(item)))
+            return not any(self._relations.in_namespace(name_of(item)))
 
         return check
 
     def _removal(self, entry: Entry[GraphNode]) -> Remove:
-        kind = self._relations.kind_at(entry.row.key)
-        return Remove(kind, *kind.identity(entry.row.key), entry.view.uid, is_cleanup=True)
+        kind = self._relations.kind_of_key(entry.row.key)
+        return Remove(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
 
     def _conditions(
         self, item: Object, content: list[Entry[GraphNode]], world: Snapshot
     ) -> list[dict[str, Any]]:
         """Return the conditions that say what a namespace waits for."""
-        kinds = Counter(self._relations.kind_at(entry.row.key) for entry in content)
+        kinds = Counter(self._relations.kind_of_key(entry.row.key) for entry in content)
         finalizers = Counter(name for entry in content for name in entry.view.finalizers)
         remaining = sorted(
             f"{kind.resource}.{kind.group} has {number} resource instances"

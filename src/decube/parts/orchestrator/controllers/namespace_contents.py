@@ -42,7 +42,7 @@ class NamespaceContents:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a namespace, or that of an object which every namespace has."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is self.kind:
             yield "", name
         elif name in (ACCOUNT, CERTIFICATES):

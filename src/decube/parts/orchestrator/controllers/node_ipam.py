@@ -83,7 +83,7 @@ class PodRanges(OwnChanges):
             return
         self._looked = world.now
         nodes = {
-            NODES.identity(entry.row.key)[1]: _DECODER.decode(entry.row.value).spec.range
+            NODES.parse_key(entry.row.key)[1]: _DECODER.decode(entry.row.value).spec.range
             for entry in world.entries(NODES)
         }
         world.decoded += len(nodes)

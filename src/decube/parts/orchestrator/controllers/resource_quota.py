@@ -60,12 +60,12 @@ class Quotas:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a quota, or those that count an object."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is RESOURCE_QUOTAS:
             yield namespace, name
             return
         for quota in world.entries_in(RESOURCE_QUOTAS, namespace):
-            yield RESOURCE_QUOTAS.identity(quota.row.key)
+            yield RESOURCE_QUOTAS.parse_key(quota.row.key)
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new status if it has changed."""
@@ -80,7 +80,7 @@ class Quotas:
             revision = Revision(int(version))
             for kind in _MEASURED:
                 await self._feeds.of(kind).cache.wait_until(revision)
-            await self._feeds.relations.wait_until(revision)
+            await self._feeds.owner_graph.wait_until(revision)
             return self._status(item, world) == status
 
         def change(current: Object) -> Object:
@@ -106,8 +106,10 @@ class Quotas:
 
     def _counts(self, namespace: str) -> ResourceList:
         """Return the numbers of objects of the other kinds."""
-        relations = self._feeds.relations
-        kinds = Counter(relations.kind_at(entry.row.key) for entry in relations.content(namespace))
+        relations = self._feeds.owner_graph
+        kinds = Counter(
+            relations.kind_of_key(entry.row.key) for entry in relations.in_namespace(namespace)
+        )
         found: ResourceList = {}
         for kind, number in kinds.items():
             if kind not in _MEASURED:

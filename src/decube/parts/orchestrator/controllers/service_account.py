@@ -48,12 +48,12 @@ class TokenSecrets:
         """Return the Secret, or those of an account."""
         if kind is self.kind:
             if _is_token(entry):
-                yield kind.identity(entry.row.key)
+                yield kind.parse_key(entry.row.key)
             return
-        namespace, _ = kind.identity(entry.row.key)
+        namespace, _ = kind.parse_key(entry.row.key)
         for secret in world.entries_in(self.kind, namespace):
             if _is_token(secret):
-                yield self.kind.identity(secret.row.key)
+                yield self.kind.parse_key(secret.row.key)
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return what is missing in a Secret, or its deletion."""

@@ -1,4 +1,4 @@
-"""Refusals of the Kubernetes API: `Status` objects with the reasons that its clients act on."""
+"""The errors of the Kubernetes API, like `k8s.io/apimachinery/pkg/api/errors`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 from decube.kit.document_limits import abridged
 
 if TYPE_CHECKING:
-    from decube.access.permissions import Attributes
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
@@ -50,7 +49,7 @@ CODES: Final[dict[Reason, int]] = {
 
 
 class StatusError(Exception):
-    """A request that changes nothing. `details` and `metadata` are those of the `Status`."""
+    """A failed request, which the client receives as a `Status` with a `reason` and `details`."""
 
     def __init__(self, reason: Reason, message: str, **details: Any) -> None:  # noqa: ANN401
         super().__init__(message)
@@ -61,11 +60,11 @@ class StatusError(Exception):
 
     @property
     def code(self) -> int:
-        """The HTTP status."""
+        """The HTTP status code."""
         return CODES[self.reason]
 
     def status(self) -> dict[str, Any]:
-        """Return the `Status` object."""
+        """Return the `Status` object for the response body."""
         return {
             "kind": "Status",
             "apiVersion": "v1",
@@ -78,80 +77,72 @@ class StatusError(Exception):
         }
 
 
-def _about(kind: ResourceKind, name: str) -> dict[str, str]:
+def _details(kind: ResourceKind, name: str) -> dict[str, str]:
     return {"name": name, "group": kind.group, "kind": kind.resource}
 
 
 def not_found(kind: ResourceKind, name: str) -> StatusError:
-    """Return the refusal for an object that does not exist."""
-    return StatusError("NotFound", f'{kind.title} "{name}" not found', **_about(kind, name))
+    """Return the 404 error for a missing object, like `NewNotFound`."""
+    return StatusError(
+        "NotFound", f'{kind.group_resource} "{name}" not found', **_details(kind, name)
+    )
 
 
 def already_exists(kind: ResourceKind, name: str) -> StatusError:
-    """Return the refusal for a name that is in use."""
-    text = f'{kind.title} "{name}" already exists'
-    return StatusError("AlreadyExists", text, **_about(kind, name))
+    """Return the 409 error for a name that is in use, like `NewAlreadyExists`."""
+    message = f'{kind.group_resource} "{name}" already exists'
+    return StatusError("AlreadyExists", message, **_details(kind, name))
 
 
 def generate_name_conflict(kind: ResourceKind, name: str) -> StatusError:
-    """Return the refusal if all generated names are in use."""
-    text = (
-        f'{kind.title} "{name}" already exists, the server was not able to generate a unique name '
+    """Return the 409 error after repeated `generateName` collisions."""
+    message = (
+        f'{kind.group_resource} "{name}" already exists, the server was not able to generate a unique name '
         "for the object"
     )
-    return StatusError("AlreadyExists", text, **_about(kind, name), retryAfterSeconds=1)
+    return StatusError("AlreadyExists", message, **_details(kind, name), retryAfterSeconds=1)
 
 
 def conflict(kind: ResourceKind, name: str, reason: str = "") -> StatusError:
-    """Return the refusal for a change of an old version."""
+    """Return the 409 error for a stale `resourceVersion` or a failed precondition."""
     reason = reason or (
         "the object has been modified; please apply your changes to the latest version and try"
         " again"
     )
-    text = f'Operation cannot be fulfilled on {kind.title} "{name}": {reason}'
-    return StatusError("Conflict", text, **_about(kind, name))
+    message = f'Operation cannot be fulfilled on {kind.group_resource} "{name}": {reason}'
+    return StatusError("Conflict", message, **_details(kind, name))
 
 
 def apply_conflict(message: str, causes: list[dict[str, Any]]) -> StatusError:
-    """Return the refusal to apply fields that have other managers."""
+    """Return the 409 error for a server-side apply of fields that other managers own."""
     return StatusError("Conflict", message, causes=causes)
 
 
-def invalid(kind: ResourceKind, name: str, causes: FieldErrors) -> StatusError:
-    """Return the refusal for an object that breaks rules."""
-    title = f"{kind.kind}.{kind.group}" if kind.group else kind.kind
-    found = [
-        {"reason": cause.reason, "message": cause.message, "field": cause.field}
-        for cause in causes.reported()
+def invalid(kind: ResourceKind, name: str, errors: FieldErrors) -> StatusError:
+    """Return the 422 error for an object that fails validation, like `NewInvalid`."""
+    group_kind = f"{kind.kind}.{kind.group}" if kind.group else kind.kind
+    causes = [
+        {"reason": error.reason, "message": error.message, "field": error.field}
+        for error in errors.reported()
     ]
-    about = {**_about(kind, name), "kind": kind.kind}
+    details = {**_details(kind, name), "kind": kind.kind}
     return StatusError(
-        "Invalid", f'{title} "{abridged(name)}" is invalid: {causes}', **about, causes=found
+        "Invalid", f'{group_kind} "{abridged(name)}" is invalid: {errors}', **details, causes=causes
     )
 
 
 def forbidden(kind: ResourceKind, name: str, reason: str) -> StatusError:
-    """Return the refusal by a rule that is not about the object alone."""
-    named = f'{kind.title} "{name}"' if name else kind.title
-    return StatusError("Forbidden", f"{named} is forbidden: {reason}", **_about(kind, name))
-
-
-def denial(user: str, action: Attributes) -> str:
-    """Return the text that a user may not do something."""
-    wanted = action.permission
-    where = f'in the namespace "{action.namespace}"' if action.namespace else "at the cluster scope"
-    return (
-        f'User "{user}" cannot {wanted.verb} resource "{wanted.resource}" in API group '
-        f'"{wanted.group}" {where}'
-    )
+    """Return the 403 error of authorization or admission, like `NewForbidden`."""
+    subject = f'{kind.group_resource} "{name}"' if name else kind.group_resource
+    return StatusError("Forbidden", f"{subject} is forbidden: {reason}", **_details(kind, name))
 
 
 def bad_request(message: str) -> StatusError:
-    """Return the refusal for a request that cannot be understood."""
+    """Return the 400 error for a malformed request, like `NewBadRequest`."""
     return StatusError("BadRequest", message)
 
 
-def internal_error(message: str) -> StatusError:
-    """Return the refusal for something that the client cannot change."""
-    text = f"Internal error occurred: {message}"
-    return StatusError("InternalError", text, causes=[{"message": message}])
+def internal_error(cause: str) -> StatusError:
+    """Return the 500 error for a failure in the server, like `NewInternalError`."""
+    message = f"Internal error occurred: {cause}"
+    return StatusError("InternalError", message, causes=[{"message": cause}])

@@ -149,7 +149,7 @@ class PolicyAddresses:
         cache = self._feeds.of(kind).cache
         async for portion in in_portions(dict.fromkeys(keys), _AT_ONCE):
             for key in portion:
-                self._see_one(kind, kind.identity(key), cache.get(key))
+                self._see_one(kind, kind.parse_key(key), cache.get(key))
 
     def _see_one(
         self, kind: ResourceKind, place: ObjectKey, entry: Entry[ObjectView] | None

@@ -53,7 +53,7 @@ async def apply(
         except StatusError as error:
             if error.reason != "NotFound" or options.subresource:
                 raise
-        options.check_create()
+        options.authorize_create()
         if config["metadata"].get("uid"):
             raise conflict(
                 kind,
@@ -63,7 +63,7 @@ async def apply(
             )
         empty = copy.deepcopy(type_of_kind(kind).empty)
         empty |= {"apiVersion": kind.api_version, "kind": kind.kind}
-        new = await offload(options.change_weight or 0, change, empty)
+        new = await offload(options.patch_weight or 0, change, empty)
         new["metadata"] |= {"namespace": place[0], "name": place[1]}
         try:
             return await resources.create(kind, new, options), True

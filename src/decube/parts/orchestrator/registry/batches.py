@@ -7,9 +7,10 @@ of its objects or none; after a conflict, it is repeated with their current vers
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple
 
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import ObjectT
 from decube.parts.orchestrator.registry.deletion import is_finished
 from decube.parts.orchestrator.registry.storage.rows import decode, encode, encode_change
 from decube.parts.orchestrator.registry.storage.transactions import revision_equals
@@ -42,7 +43,7 @@ _CREATED_AT_ONCE: Final = BATCH_SIZE_MAX // 2
 _ATTEMPTS_MAX: Final = 8
 
 
-class BatchUpdate(NamedTuple):
+class BatchUpdate(NamedTuple, Generic[ObjectT]):
     """A change of an object from its last known row.
 
     `change` returns None to leave the object as it is. An object that is marked for deletion goes
@@ -50,29 +51,29 @@ class BatchUpdate(NamedTuple):
     """
 
     row: KeyValue
-    change: Callable[[Object], Object | None]
+    change: Callable[[ObjectT], ObjectT | None]
 
 
 async def update_many(
-    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, together: bool = False
+    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, atomic: bool = False
 ) -> list[int]:
     """Change objects, and return the new revision of each; 0 for those that were not changed.
 
-    With `together`, either all of them change or none. Raises `StatusError` if there are too many for
+    With `atomic`, either all of them change or none. Raises `StatusError` if there are too many for
     that, or if others change the objects all the time.
     """
-    if together and len(updates) > BATCH_SIZE_MAX:
+    if atomic and len(updates) > BATCH_SIZE_MAX:
         text = f"{len(updates)} objects cannot change together, at most {BATCH_SIZE_MAX} can"
         raise StatusError("BadRequest", text)
     revisions: list[int] = []
     for start in range(0, len(updates), BATCH_SIZE_MAX):
         part = updates[start : start + BATCH_SIZE_MAX]
-        revisions += await _change_part(store, kind, part, together=together)
+        revisions += await _change_part(store, kind, part, atomic=atomic)
     return revisions
 
 
 async def _change_part(
-    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, together: bool
+    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, atomic: bool
 ) -> list[int]:
     """Change the objects of one transaction."""
     rows: dict[int, KeyValue] = {place: update.row for place, update in enumerate(updates)}
@@ -83,7 +84,7 @@ async def _change_part(
             if after is not None:
                 put = Put(row.key, encode_change(kind, after, row), row.lease)
                 writes[place] = Delete(KeyRange(row.key)) if is_finished(after) else put
-        if not writes or (together and len(writes) < len(updates)):
+        if not writes or (atomic and len(writes) < len(updates)):
             return [0] * len(updates)
         reads = tuple(RangeRequest(range=KeyRange(rows[place].key)) for place in writes)
         compares = tuple(
@@ -99,7 +100,9 @@ async def _change_part(
             for place, found in zip(writes, answer.results, strict=True)
             if isinstance(found, RangeResult) and found.kvs and not unreadable_reason(found.kvs[0])
         }
-    raise StatusError("Conflict", f"the {kind.title} are changed by others all the time: try again")
+    raise StatusError(
+        "Conflict", f"the {kind.group_resource} are changed by others all the time: try again"
+    )
 
 
 async def create_many(

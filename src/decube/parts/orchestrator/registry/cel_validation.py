@@ -10,6 +10,7 @@ from decube.parts.orchestrator.registry.admission.expressions import (
     check_expressions,
     expressions_in,
 )
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import check_rules, compile_rules
 
 if TYPE_CHECKING:
@@ -31,10 +32,14 @@ class RuleChecks:
         """Check a new or changed object. Raises `Refused`."""
         causes = FieldErrors()
         if kind.custom is not None:
-            await check_rules(self._process, item, before, kind.custom.schema, causes)
+            await check_rules(
+                self._process, item, before, compiled_schema(kind.custom).root, causes
+            )
         elif kind.group == _ADMISSION:
             await check_expressions(self._process, expressions_in(item), causes)
-        elif kind.title == _DEFINITIONS and (before is None or before["spec"] != item["spec"]):
+        elif kind.group_resource == _DEFINITIONS and (
+            before is None or before["spec"] != item["spec"]
+        ):
             await compile_rules(self._process, item, causes)
         if causes:
             raise invalid(kind, item["metadata"].get("name", ""), causes)

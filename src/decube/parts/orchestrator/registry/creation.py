@@ -92,7 +92,7 @@ class Creation:
         item = await self._complete(kind, sent, options)
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not sent["metadata"].get("name")
-        store, is_taken = store_for(self._store, kind, self._known), False
+        store, is_taken = store_for(self._store, kind, self._known and self._known.converter), False
         for attempt in range(_ATTEMPTS_MAX):
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
             exists = await self._namespaces.condition(kind, metadata)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.validation.decoding import decode_object, strict_decoding_error
 
 if TYPE_CHECKING:
@@ -16,8 +17,10 @@ def decode_request_object(
     kind: ResourceKind, sent: Object, options: WriteOptions, stored: Object | None = None
 ) -> Object:
     """Return a client's object in canonical form; see `decode_object`. Raises `StatusError`."""
-    decoded, problems = decode_object(kind, sent, stored)
-    apply_field_validation(kind, [*problems, *options.faults], options)
+    custom = kind.custom
+    decode_custom = None if custom is None else compiled_schema(custom).prune_and_default
+    decoded, problems = decode_object(kind, sent, stored, decode_custom)
+    apply_field_validation(kind, [*problems, *options.strict_errors], options)
     return decoded
 
 

@@ -74,7 +74,7 @@ class Deletion:
         `review` gets the object before each try. Returns the last state, and whether the object is
         gone. With `prepare_removal`, an object that a full store cannot mark is removed after it.
         """
-        store = store_for(self._store, kind, self._known)
+        store = store_for(self._store, kind, self._known and self._known.converter)
         row = await read_unchecked_row(store, kind, *place)
         for _ in range(_ATTEMPTS_MAX):
             write: Operation | None
@@ -147,7 +147,7 @@ def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: Delete
             f"{object_name(kind, row.key)} is unreadable, so its dependents cannot be orphaned: "
             "remove their ownerReferences, then delete it without --cascade=orphan"
         )
-    namespace, name = kind.identity(row.key)
+    namespace, name = kind.parse_key(row.key)
     metadata = {"name": name, "uid": "", "resourceVersion": str(row.mod_revision)}
     if namespace:
         metadata["namespace"] = namespace

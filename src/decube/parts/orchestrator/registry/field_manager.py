@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.patches.managed.entries import (
     Writer,
     record_create,
@@ -69,7 +70,7 @@ def is_unchanged(item: Object, before: Object) -> bool:
 
 def type_of_kind(kind: ResourceKind) -> ObjectType:
     """Return the type of a kind's objects."""
-    return _built_in_type(kind) if kind.custom is None else kind.custom.managed
+    return _built_in_type(kind) if kind.custom is None else compiled_schema(kind.custom).object_type
 
 
 @cache
@@ -93,5 +94,5 @@ def writer_of(kind: ResourceKind, options: WriteOptions, now: str) -> Writer:
 def _ignored(kind: ResourceKind, subresource: str) -> Fields:
     """Return the fields that a write does not change even if they differ."""
     if subresource == "status":
-        return {"f:spec": MEMBER, **_STATUS_IGNORES.get(kind.title, {})}
+        return {"f:spec": MEMBER, **_STATUS_IGNORES.get(kind.group_resource, {})}
     return {"f:status": MEMBER} if "status" in kind.subresources and not subresource else {}

@@ -48,7 +48,7 @@ def advances_deletion(request: AdmissionAttributes, growth_bytes: int) -> bool:
     if growth_bytes > _GROWTH_BYTES_MAX:
         return False
     if subresource := request.client.subresource:
-        is_release = request.client.user is None and request.kind.title in _RELEASING
+        is_release = request.client.user is None and request.kind.group_resource in _RELEASING
         is_deleted = bool(before.get("deletionTimestamp"))
         return subresource in ("status", "finalize") and (is_deleted or is_release)
     return _holds(after) < _holds(before) or _advances_local_volume(request)
@@ -57,7 +57,7 @@ def advances_deletion(request: AdmissionAttributes, growth_bytes: int) -> bool:
 def _advances_local_volume(request: AdmissionAttributes) -> bool:
     """Return whether a controller requests the deletion of files, or an agent confirms that."""
     old, new = request.old or {}, request.item or {}
-    if request.kind.title != "persistentvolumes" or not is_local(old):
+    if request.kind.group_resource != "persistentvolumes" or not is_local(old):
         return False
     if request.client.user is None:
         return DELETED_CLAIM in new["metadata"].get("annotations", {})
@@ -78,7 +78,7 @@ def require_removable(kind: ResourceKind, item: Object) -> None:
     if finalizers:
         raise StatusError(
             "InternalError",
-            f'database space exceeded: {kind.title} "{metadata["name"]}" must wait for the '
+            f'database space exceeded: {kind.group_resource} "{metadata["name"]}" must wait for the '
             f"finalizer {finalizers[0]}, which needs a write: free space with other objects first",
         )
 
@@ -91,11 +91,11 @@ async def delete_contents(
 ) -> None:
     """Delete all objects of a namespace. Raises the first `StatusError`, after it has tried all."""
     rejections = []
-    for kind in {kind.root: kind for kind in kinds if kind.is_namespaced}.values():
+    for kind in {kind.key_prefix: kind for kind in kinds if kind.is_namespaced}.values():
         keys = RangeRequest(range=KeyRange.prefix(kind.key(namespace, "")), keys_only=True)
         for row in (await store.range(keys)).kvs:
             try:
-                await delete(kind, kind.identity(row.key)[1])
+                await delete(kind, kind.parse_key(row.key)[1])
             except StatusError as error:
                 if error.reason != "NotFound":
                     rejections.append(error)

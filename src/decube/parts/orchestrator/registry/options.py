@@ -16,13 +16,13 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """The options of a write. `manager` names the client in `managedFields`.
 
     `user` is None for what this server writes by itself. `warnings` gets texts for the client.
-    `faults` has what is wrong with its text, and counts like unknown fields.
+    `strict_errors` has what is wrong with its text, and counts like unknown fields.
     `subresource` is the part of the object that is written. `is_applied`: the object has its
-    managed fields already. `is_forced`: an apply takes fields from other managers. `check_create`
-    raises `Refused` if an apply must not create the object, and `check_grant` if the user must not
+    managed fields already. `is_forced`: an apply takes fields from other managers. `authorize_create`
+    raises `Refused` if an apply must not create the object, and `authorize_grant` if the user must not
     write this role, binding or credential in place of the stored one. `created_name` gets the name
     of a new object for the audit log, also if it is rejected.
-    `change_weight` is set if the change of an update is pure, so that `kit.offload` can run it.
+    `patch_weight` is set if the change of an update is pure, so that `kit.offload` can run it.
     `is_cleanup`: this server deletes an object whose owner, namespace or definition was deleted.
     """
 
@@ -33,12 +33,12 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     subresource: str = ""
     is_applied: bool = False
     is_forced: bool = False
-    change_weight: int | None = None
+    patch_weight: int | None = None
     is_cleanup: bool = False
-    check_create: Callable[[], None] = lambda: None
-    check_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = None
+    authorize_create: Callable[[], None] = lambda: None
+    authorize_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = None
     warnings: list[str] = msgspec.field(default_factory=list)
-    faults: list[str] = msgspec.field(default_factory=list)
+    strict_errors: list[str] = msgspec.field(default_factory=list)
     created_name: str = ""
 
 

@@ -287,6 +287,6 @@ def put_address(address: str, service: Object) -> Put:
 
 async def used_addresses(store: Store) -> set[str]:
     """Return all addresses that have an object."""
-    everything = KeyRange.prefix(IP_ADDRESSES.root.encode())
+    everything = KeyRange.prefix(IP_ADDRESSES.key_prefix.encode())
     found = await store.range(RangeRequest(range=everything, keys_only=True))
-    return {IP_ADDRESSES.identity(row.key)[1] for row in found.kvs}
+    return {IP_ADDRESSES.parse_key(row.key)[1] for row in found.kvs}

@@ -11,8 +11,8 @@ from decube.model.label_selector import LabelSelector
 from decube.parts.orchestrator.registry.custom.json_path import find_values
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.custom_types import CustomType, ScalePaths
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType, Scale
 
 _FACTS: Final = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
@@ -72,7 +72,7 @@ def number_at(item: Object, path: str) -> int | None:
     return value if type(value) is int else None
 
 
-def parts_of_scale(item: Object, scale: Scale) -> tuple[int, Object]:
+def parts_of_scale(item: Object, scale: ScalePaths) -> tuple[int, Object]:
     """Return how many replicas an object wants, and the status of its scale."""
     status: dict[str, Any] = {"replicas": number_at(item, scale.status_replicas_path) or 0}
     path = scale.label_selector_path
@@ -82,7 +82,7 @@ def parts_of_scale(item: Object, scale: Scale) -> tuple[int, Object]:
     return number_at(item, scale.spec_replicas_path) or 0, status
 
 
-def _with_custom_replicas(item: Object, scale: Scale, number: int) -> Object:
+def _with_custom_replicas(item: Object, scale: ScalePaths, number: int) -> Object:
     """Return an object that wants this number of replicas."""
     return _with_value(item, scale.spec_replicas_path.strip(".").split("."), number)
 

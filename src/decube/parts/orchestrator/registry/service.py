@@ -6,7 +6,7 @@ version that it was computed from. An object in a namespace is created only whil
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
@@ -14,7 +14,12 @@ from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.kinds import PRIORITY_CLASSES, RESOURCE_QUOTAS, built_in_kinds
+from decube.parts.orchestrator.model.kinds import (
+    PRIORITY_CLASSES,
+    RESOURCE_QUOTAS,
+    ObjectT,
+    built_in_kinds,
+)
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.admission.chain import Admission
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import check_node
@@ -61,7 +66,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.batches import BatchUpdate
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
@@ -75,7 +80,10 @@ _PERMANENT: Final = {
         for name in ("default", "kube-public", "kube-system")
     },
     **{
-        (PRIORITY_CLASSES.title, name): "this is a system priority class and cannot be deleted"
+        (
+            PRIORITY_CLASSES.group_resource,
+            name,
+        ): "this is a system priority class and cannot be deleted"
         for name in SYSTEM_VALUES
     },
 }
@@ -91,22 +99,22 @@ class Registry:
         clock: Clock,
         ids: Ids,
         leases: NodeLeaseStore | None = None,
-        known: Listers | None = None,
+        listers: Listers | None = None,
     ) -> None:
         self._store = store
         self._leases = leases
-        self._known = known
+        self._known = listers
         self._clock = clock
         self._expiry = Expiry(store, clock)
         process = CelEvaluator()
         self._rule_checks = RuleChecks(process)
-        self._reviews = Admission(known, process)
-        self._deletion = Deletion(store, clock, known)
+        self._reviews = Admission(listers, process)
+        self._deletion = Deletion(store, clock, listers)
         self._creation = Creation(
             store,
             clock,
             ids,
-            known=known,
+            known=listers,
             reviews=self._reviews,
             rule_checks=self._rule_checks,
             expiry=self._expiry,
@@ -117,47 +125,67 @@ class Registry:
         """The time as it is in objects."""
         return rfc3339(self._clock.now())
 
-    def renewed_s(self, node: str) -> float:
+    def last_renewal_s(self, node: str) -> float:
         """Return when a node last renewed its lease here, on the monotonic clock; 0 for never."""
-        return 0.0 if self._leases is None else self._leases.renewed_s(node)
+        return 0.0 if self._leases is None else self._leases.last_renewal_s(node)
 
     async def revision(self) -> Revision:
         """Return the store's revision, which has all acknowledged writes."""
         found = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
         return found.revision
 
-    async def get(self, kind: ResourceKind, namespace: str, name: str) -> Object:
+    async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT:
         """Read an object. Raises `Refused`."""
-        row = await read_row(store_for(self._store, kind, self._known), kind, namespace, name)
+        row = await read_row(
+            store_for(self._store, kind, self._known and self._known.converter),
+            kind,
+            namespace,
+            name,
+        )
         return decode(kind, row.value, row.mod_revision)
 
-    async def create(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
+    async def create(
+        self, kind: ResourceKind[ObjectT], sent: ObjectT | Object, options: WriteOptions
+    ) -> ObjectT:
         """Store a new object, whose namespace is set. Raises `Refused`."""
-        return await self._creation.create(kind, sent, options)
+        return cast("ObjectT", await self._creation.create(kind, cast("Object", sent), options))
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
         """Return whether `create_copies` can be used; see `Creation.can_copy`."""
         return await self._creation.can_copy(kind, namespace)
 
     async def create_copies(
-        self, kind: ResourceKind, sent: Object, options: WriteOptions, number: int
+        self,
+        kind: ResourceKind[ObjectT],
+        sent: ObjectT | Object,
+        options: WriteOptions,
+        number: int,
     ) -> tuple[int, list[str]]:
         """Store objects that differ only in their names; see `Creation.create_copies`."""
-        return await self._creation.create_copies(kind, sent, options, number)
+        return await self._creation.create_copies(kind, cast("Object", sent), options, number)
 
     async def update(
         self,
-        kind: ResourceKind,
+        kind: ResourceKind[ObjectT],
         place: tuple[str, str],
-        change: Callable[[Object], Object],
+        change: Callable[[ObjectT], ObjectT | Object],
         options: WriteOptions,
-    ) -> Object:
+    ) -> ObjectT:
         """Store what `change` makes of the object at a namespace and name. Raises `Refused`.
 
         If others write the object at the same time, `change` is called again with their version.
         The resource version that it returns must be the current one, or missing.
         """
-        store = store_for(self._store, kind, self._known)
+        return cast("ObjectT", await self._update(kind, place, change, options))
+
+    async def _update(
+        self,
+        kind: ResourceKind,
+        place: ObjectKey,
+        change: Callable[[Any], Any],
+        options: WriteOptions,
+    ) -> Object:
+        store = store_for(self._store, kind, self._known and self._known.converter)
         row = await read_row(store, kind, *place)
         for attempt in range(_ATTEMPTS_MAX):
             before, after, weight = await _changed(kind, row, change, options)
@@ -221,12 +249,12 @@ class Registry:
 
     async def delete(
         self,
-        kind: ResourceKind,
+        kind: ResourceKind[ObjectT],
         namespace: str,
         name: str,
         options: DeleteOptions,
         client: WriteOptions | None = _SERVER,
-    ) -> tuple[Object, bool]:
+    ) -> tuple[ObjectT, bool]:
         """Delete an object, or mark it while something has to happen first. Raises `Refused`.
 
         Returns the last state, and whether the object is gone. Without a `client` the deletion was
@@ -236,7 +264,7 @@ class Registry:
         async def review(item: Object, *, is_readable: bool = True) -> None:
             if client is None:
                 return
-            reason = _PERMANENT.get((kind.title, name))
+            reason = _PERMANENT.get((kind.group_resource, name))
             if reason and client.user is not None and is_readable:
                 raise forbidden(kind, name, reason)
             request = AdmissionAttributes(
@@ -256,14 +284,15 @@ class Registry:
 
         async def prepare_removal(item: Object) -> None:
             require_removable(kind, item)
-            if kind.title == "namespaces":
+            if kind.group_resource == "namespaces":
                 await self._empty_namespace(name)
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client is not None and (client.user is not None or client.is_cleanup)
-        return await self._deletion.delete(
+        deleted, is_gone = await self._deletion.delete(
             kind, (namespace, name), options, review, prepare_removal if can_skip_grace else None
         )
+        return cast("ObjectT", deleted), is_gone
 
     async def _empty_namespace(self, namespace: str) -> None:
         """Do the work of the namespace controller, which a full etcd cannot start."""
@@ -299,14 +328,18 @@ class Registry:
         await self._reviews.check(request)
 
     async def update_many(
-        self, kind: ResourceKind, updates: Sequence[BatchUpdate], *, together: bool = False
+        self,
+        kind: ResourceKind[ObjectT],
+        updates: Sequence[BatchUpdate[ObjectT]],
+        *,
+        atomic: bool = False,
     ) -> list[int]:
         """Change many objects at once; see `batches.change_many`. Raises `Refused`."""
-        return await update_many(self._store, kind, updates, together=together)
+        return await update_many(self._store, kind, updates, atomic=atomic)
 
-    async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:
+    async def create_many(self, kind: ResourceKind[ObjectT], items: Sequence[ObjectT]) -> int:
         """Create objects that this server made; see `batches.create_many`."""
-        return await self._creation.create_many(kind, items)
+        return await self._creation.create_many(kind, cast("Sequence[Object]", items))
 
     async def bind(self, place: tuple[str, str], binding: Object, options: WriteOptions) -> None:
         """Assign a pod to a node. Raises `Refused`."""
@@ -331,10 +364,10 @@ async def _changed(
     weight = await weight_of(kind, row.value)
     before = await offload(weight, decode, kind, row.value, row.mod_revision)
     live = await offload(weight, decode, kind, row.value, row.mod_revision)
-    if options.change_weight is None:
+    if options.patch_weight is None:
         sent = change(live)
     else:
-        sent = await offload(max(weight, options.change_weight), change, live)
+        sent = await offload(max(weight, options.patch_weight), change, live)
     if not isinstance(sent, dict):
         raise bad_request("the result of the patch is not an object")
     weight = max(weight, await weight_of(kind, sent))

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.offload import LARGE, offload, weigh
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -22,6 +23,7 @@ async def weight_of(kind: ResourceKind, item: Object | bytes) -> int:
     if (custom := kind.custom) is None:
         # Even a small definition can have patterns that are slow to compile.
         return weight + LARGE if kind.resource == _DEFINITIONS else weight
-    if not custom.is_prepared:
-        await offload(LARGE + len(custom.schema_text) // 100, custom.prepare)
-    return weight * custom.cost
+    schema = compiled_schema(custom)
+    if not schema.is_prepared:
+        await offload(LARGE + len(custom.schema_json) // 100, schema.prepare)
+    return weight * schema.cost

@@ -84,7 +84,7 @@ class Follower:
 
     def apply(self, kind: ResourceKind, key: bytes, row: KeyValue | None) -> None:
         """Apply the new version of an object; None if it is gone. A malformed one is skipped."""
-        place = kind.identity(key)
+        place = kind.parse_key(key)
         try:
             if kind is PODS:
                 self._set_pod(place, row)

@@ -49,7 +49,7 @@ class Writer:
         # A larger group needs several transactions.
         together = together and len(updates) <= BATCH_SIZE_MAX
         try:
-            revisions = await self._resources.update_many(PODS, updates, together=together)
+            revisions = await self._resources.update_many(PODS, updates, atomic=together)
         except (StatusError, DecubeError) as error:
             _log.warning("pods could not be bound", number=len(updates), error=str(error))
             return [0] * len(updates)

@@ -13,6 +13,8 @@ from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.model.schema.values import WrongType
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -20,12 +22,15 @@ _encode = msgspec.json.Encoder().encode
 
 
 def decode_object(
-    kind: ResourceKind, sent: Object, stored: Object | None = None
+    kind: ResourceKind,
+    sent: Object,
+    stored: Object | None = None,
+    decode_custom: Callable[[Object, Unknown], Object] | None = None,
 ) -> tuple[Object, list[str]]:
     """Return an object in canonical form, and a message per unknown field. Raises `StatusError`.
 
     Top-level fields that equal those of the `stored` object are canonical already and are skipped,
-    except in custom resources, whose schema may have changed.
+    except in custom resources, whose schema may have changed. These need `decode_custom`.
     """
     given = (sent.get("apiVersion") or kind.api_version, sent.get("kind") or kind.kind)
     if given != (kind.api_version, kind.kind):
@@ -37,10 +42,10 @@ def decode_object(
     same = {} if stored is None or kind.custom is not None else _unchanged_fields(sent, stored)
     changed = {name: value for name, value in sent.items() if name not in same} if same else sent
     try:
-        if kind.custom is None:
+        if decode_custom is None:
             decoded = read(changed, type_of(kind.api_version, kind.kind), unknown)
         else:
-            decoded = kind.custom.read(sent, unknown)
+            decoded = decode_custom(sent, unknown)
     except TooLarge as error:
         raise StatusError("RequestEntityTooLarge", f"the object is too large: {error}") from error
     except WrongType as error:

@@ -50,7 +50,7 @@ async def test_a_long_list_is_in_memory_only_in_pieces(api: OwnApi, store: Store
     pieces = []
     while not listing.is_complete:
         pieces.append(await listing.next())
-    assert [MAP.identity(row.key)[1] for rows in pieces for row in rows] == NAMES
+    assert [MAP.parse_key(row.key)[1] for rows in pieces for row in rows] == NAMES
     # The first rows are read without knowing their sizes.
     assert all(sum(len(row.value) for row in rows) < 2 * PIECE_BYTES for rows in pieces[1:])
     assert len(pieces) > 1
@@ -61,7 +61,7 @@ async def test_large_objects_after_small_ones_are_read_in_pieces(store: Store) -
     texts = [""] * 200 + [TEXT] * len(NAMES)
     keys = [MAP.key("default", f"{number:03}") for number in range(len(texts))]
     for key, text in zip(keys, texts, strict=True):
-        metadata = {"namespace": "default", "name": MAP.identity(key)[1], "uid": "1"}
+        metadata = {"namespace": "default", "name": MAP.parse_key(key)[1], "uid": "1"}
         value = encode(MAP, {"metadata": metadata, "data": {"text": text}})
         await store.txn(Txn(success=(Put(key, value),)))
     listing = Listing(store, MAP, ListQuery(selection=parse_predicate(MAP, "", "")))

@@ -7,8 +7,9 @@ from typing import Any
 import msgspec
 
 from decube.parts.orchestrator.apiserver.old_openapi import old_document
-from decube.parts.orchestrator.model.kinds import Catalogue, ResourceKind
-from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType
+from decube.parts.orchestrator.model.custom_types import CustomType
+from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
 TEXT = {"type": "string"}
 
@@ -20,7 +21,7 @@ def definition(schema: dict[str, Any]) -> Any:  # noqa: ANN401 - any JSON
         "example.com", "v1", "widgets", "Widget", is_namespaced=True, verbs=(), custom=custom
     )
     catalogue = Catalogue()
-    catalogue.defined = lambda: (kind,)
+    catalogue.custom_kinds = lambda: (kind,)
     found = old_document(catalogue)["definitions"]["com.example.v1.Widget"]
     assert found.pop("x-kubernetes-group-version-kind")[0]["kind"] == "Widget"
     fields = found.get("properties", {})

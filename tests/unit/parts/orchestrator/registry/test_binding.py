@@ -101,5 +101,5 @@ async def test_a_deleted_pod_stops_only_its_group(
     rows = [await read_row(store, PODS, "default", name) for name in ("a", "b")]
     await resources.delete(PODS, "default", "a", DeleteOptions(grace_period_seconds=0))
     updates = [BatchUpdate(row, to_node) for row in rows]
-    revisions = await resources.update_many(PODS, updates, together=together)
+    revisions = await resources.update_many(PODS, updates, atomic=together)
     assert [bool(revision) for revision in revisions] == [False, not together]

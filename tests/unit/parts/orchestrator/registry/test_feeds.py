@@ -59,13 +59,13 @@ async def names(subscription: Subscription, count: int) -> list[str]:
     while len(found) < count:
         changes = await subscription.next(30.0)
         assert changes, found
-        found += [MAP.identity(change.after.row.key)[1] for change in changes if change.after]
+        found += [MAP.parse_key(change.after.row.key)[1] for change in changes if change.after]
     return found
 
 
 async def test_a_client_that_reads_late_gets_all_changes(store: Store, feed: WatchCache) -> None:
     """Thousands of changes waited in memory for a client that did not read."""
-    subscription = await feed.open("a", EVERYTHING, feed.revision)
+    subscription = await feed.subscribe("a", EVERYTHING, feed.revision)
     expected = []
     for start in range(0, COUNT, TOGETHER):
         revision = await write(store, "a", range(start, start + TOGETHER))
@@ -85,7 +85,7 @@ async def test_a_watch_begins_after_the_revision_that_its_client_has(
     seen = await write(store, "a", range(2))
     await write(store, "a", range(2, 4))
     await feed.cache.wait_until(await write(store, "b", range(4, 5)))  # type: ignore[arg-type]
-    subscription = await feed.open("a", EVERYTHING, seen)
+    subscription = await feed.subscribe("a", EVERYTHING, seen)
     assert await names(subscription, 2) == ["map-02", "map-03"]
     assert await subscription.next(0.0) == []
 
@@ -95,7 +95,7 @@ async def test_a_client_that_is_ahead_of_the_feed_gets_only_later_changes(
 ) -> None:
     """A watch from the revision of a new object began with this object."""
     seen = feed.revision + 1
-    subscription = await feed.open("a", EVERYTHING, seen)
+    subscription = await feed.subscribe("a", EVERYTHING, seen)
     assert await write(store, "a", range(1)) == seen
     await write(store, "a", range(1, 2))
     assert await names(subscription, 1) == ["map-01"]

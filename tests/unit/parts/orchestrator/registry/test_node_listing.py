@@ -42,7 +42,7 @@ async def names(store: Store, feed: WatchCache, query: ListQuery) -> tuple[list[
     listing = open_listing(store, feed, query)
     rows = await listing.next()
     assert listing.is_complete
-    return [POD.identity(row.key)[1] for row in rows], listing.token
+    return [POD.parse_key(row.key)[1] for row in rows], listing.token
 
 
 async def test_a_list_has_all_earlier_writes(store: Store) -> None:
@@ -85,6 +85,6 @@ async def test_large_pods_of_a_node_are_listed_in_pieces(store: Store) -> None:
     found = []
     while not listing.is_complete:
         (row,) = await listing.next()
-        found.append(POD.identity(row.key)[1])
+        found.append(POD.parse_key(row.key)[1])
     assert found == [f"pod-{number}" for number in range(5)]
     running.cancel()

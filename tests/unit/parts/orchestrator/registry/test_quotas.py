@@ -31,7 +31,7 @@ async def create_maps(store: Store, server: str) -> int:
     """Create ten ConfigMaps at once as one server does, and return how many were allowed."""
     feeds = WatchCaches(store)
     resources = Registry(
-        store, SystemClock(), RandomIds(), known=Listers(store, feeds, SystemClock())
+        store, SystemClock(), RandomIds(), listers=Listers(store, feeds, SystemClock())
     )
 
     async def create(number: int) -> bool:

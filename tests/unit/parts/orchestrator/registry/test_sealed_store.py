@@ -39,7 +39,7 @@ async def test_only_the_orchestrator_can_read_a_secret() -> None:
         with pytest.raises(StatusError, match="cannot be decrypted"):
             await other.get(SECRETS, "default", "a")
         copied = SECRETS.key("default", "b")
-        row = next(row for row in stored if row.key.startswith(SECRETS.root.encode()))
+        row = next(row for row in stored if row.key.startswith(SECRETS.key_prefix.encode()))
         await store.txn(Txn(success=(Put(copied, row.value),)))
         with pytest.raises(StatusError, match="cannot be decrypted"):
             await resources.get(SECRETS, "default", "b")

@@ -140,7 +140,7 @@ class Rival(DelegatingStore):
 
     async def txn(self, request: Txn) -> TxnResult:
         for write in request.success:
-            if isinstance(write, Put) and write.key.startswith(MAPS.root.encode()):
+            if isinstance(write, Put) and write.key.startswith(MAPS.key_prefix.encode()):
                 await self._store.txn(Txn(success=(write,)))
         return await self._store.txn(request)
 

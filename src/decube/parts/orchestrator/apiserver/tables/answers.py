@@ -48,7 +48,9 @@ def table_json(
     now: datetime,
 ) -> dict[str, Any]:
     """Return a table as JSON. `include` is `Metadata`, `Object` or `None`."""
-    columns = columns_of(kind.custom) if kind.custom else _TABLES.get(kind.title, (NAME, AGE))
+    columns = (
+        columns_of(kind.custom) if kind.custom else _TABLES.get(kind.group_resource, (NAME, AGE))
+    )
     return table_of(columns, [_row(kind, columns, row, now, include) for row in rows])
 
 
@@ -66,7 +68,7 @@ def table_of(columns: Sequence[Column], rows: list[dict[str, Any]]) -> dict[str,
 def _row(
     kind: ResourceKind, columns: Sequence[Column], row: KeyValue, now: datetime, include: str
 ) -> dict[str, Any]:
-    is_complete = include == "Object" or kind.title != "pods"
+    is_complete = include == "Object" or kind.group_resource != "pods"
     decoder = _COMPLETE if is_complete else SHOWN_OF_PODS
     item = decode(kind, row.value, row.mod_revision, decoder)
     shown = event_to_core(item) if kind.group == EVENTS_GROUP else item

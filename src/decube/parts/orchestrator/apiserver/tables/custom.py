@@ -13,20 +13,20 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
+    from decube.parts.orchestrator.model.custom_types import CustomType, PrinterColumn
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.custom import compiled_schema
 
 _TYPES: Final = {"integer": int, "number": float, "boolean": bool}
 
 
-def columns_of(custom: compiled_schema.CustomType) -> Sequence[Column]:
+def columns_of(custom: CustomType) -> Sequence[Column]:
     """Return the columns of a kind: name and age if it does not say others."""
     if not custom.columns:
         return (NAME, AGE)
     return (NAME, *(_column(one) for one in custom.columns))
 
 
-def _column(column: compiled_schema.Column) -> Column:
+def _column(column: PrinterColumn) -> Column:
     text = f"Custom resource definition column (in JSONPath format): {column.json_path}"
     return Column(
         column.name,
@@ -38,7 +38,7 @@ def _column(column: compiled_schema.Column) -> Column:
     )
 
 
-def _cell(column: compiled_schema.Column) -> Cell:
+def _cell(column: PrinterColumn) -> Cell:
     def cell(item: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
         found = find_values(item, column.json_path)
         return _shown(found[0], column.type, now) if found else None

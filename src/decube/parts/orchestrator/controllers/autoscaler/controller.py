@@ -83,7 +83,7 @@ class Autoscaling:
             await cache.wait_until_loaded()
             seen = cache.revision
             for present in list(cache.entries()):
-                self._controller.add(HORIZONTAL_POD_AUTOSCALERS.identity(present.row.key))
+                self._controller.add(HORIZONTAL_POD_AUTOSCALERS.parse_key(present.row.key))
             try:
                 async for events in cache.watch(seen):
                     for event in events:
@@ -91,7 +91,9 @@ class Autoscaling:
                             continue  # its status, or a new spec that can wait
                         entry = event.after if event.before is None else event.before
                         if entry is not None:
-                            self._controller.add(HORIZONTAL_POD_AUTOSCALERS.identity(entry.row.key))
+                            self._controller.add(
+                                HORIZONTAL_POD_AUTOSCALERS.parse_key(entry.row.key)
+                            )
             except Compacted:
                 continue
 
@@ -144,7 +146,7 @@ class Autoscaling:
     def _kind_of(self, reference: Object) -> ResourceKind:
         """Return the kind of a workload. Raises `StatusError`."""
         group = reference.get("apiVersion", "").rpartition("/")[0]
-        kind = self._feeds.catalogue.named(group, reference["kind"])
+        kind = self._feeds.catalogue.find_by_kind(group, reference["kind"])
         if kind is None:
             text = f'no matches for kind "{reference["kind"]}" in group "{group}"'
             raise StatusError("NotFound", text)

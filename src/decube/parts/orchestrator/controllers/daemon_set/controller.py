@@ -58,7 +58,7 @@ class DaemonSets(OwnerPlanner):
             yield from super().concerns(kind, entry, world)
             return
         for one in world.entries(DAEMON_SETS):
-            yield DAEMON_SETS.identity(one.row.key)
+            yield DAEMON_SETS.parse_key(one.row.key)
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the pods to start and end, and the new status."""

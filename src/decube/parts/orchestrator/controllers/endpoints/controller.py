@@ -71,7 +71,7 @@ class ServiceEndpoints:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the Services of a pod, or the one that endpoints belong to."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is PODS:
             yield from services_of(namespace, entry.view.labels, world)
         elif kind is ENDPOINT_SLICES:

@@ -43,7 +43,7 @@ class ApiService:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the namespace `default`."""
-        place = kind.identity(entry.row.key)
+        place = kind.parse_key(entry.row.key)
         if place in (("", _PLACE[0]), _PLACE):
             yield "", _PLACE[0]
 

@@ -48,7 +48,7 @@ class EndpointMirrors:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the Endpoints of a Service or slice."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         yield (
             namespace,
             entry.view.labels.get(SERVICE_NAME, "") if kind is ENDPOINT_SLICES else name,

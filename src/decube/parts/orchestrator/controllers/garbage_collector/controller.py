@@ -71,7 +71,7 @@ class GarbageCollection:
     async def _reconcile(self, key: bytes) -> float | None:
         await self._relations.wait_until(Revision(self._written.pop(key, 0)))
         entry = self._relations.get(key)
-        if entry is None or not self._relations.knows(key):
+        if entry is None or not self._relations.is_served(key):
             return None
         # An owner was written before what refers to it: if it is missing now, it is gone.
         await self._relations.wait_until(entry.row.mod_revision)
@@ -98,7 +98,7 @@ def concerned(
         return
     if after is not None:
         _, waiting, gone = owners_by_state(after.view, relations)
-        if after.view.is_deleted or waiting or gone:
+        if after.view.is_terminating or waiting or gone:
             yield after.row.key
     if before is not None:
         yield from _deleted_owners(before.view, relations)
@@ -106,7 +106,7 @@ def concerned(
         for dependent in relations.dependents_by_key(before.row.key):
             yield dependent.row.key
     one = before or after
-    if one is not None and (after is None or after.view.is_deleted):
+    if one is not None and (after is None or after.view.is_terminating):
         for dependent in relations.dependents(one.view.uid):
             yield dependent.row.key
 
@@ -116,5 +116,5 @@ def _deleted_owners(dependent: GraphNode, relations: OwnerGraph) -> Iterator[byt
     for owner in dependent.owners:
         key = relations.owner_key(owner, dependent.namespace)
         found = None if key is None else relations.get(key)
-        if key is not None and found is not None and found.view.is_deleted:
+        if key is not None and found is not None and found.view.is_terminating:
             yield key

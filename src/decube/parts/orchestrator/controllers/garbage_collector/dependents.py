@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 def plan(entry: Entry[GraphNode], relations: OwnerGraph) -> list[Step]:
     """Return what to do with an object. `relations` has everything up to its last change."""
     one = entry.view
-    if one.is_deleted:
+    if one.is_terminating:
         if ORPHAN in one.finalizers:
             steps: list[Step] = [
                 _changed(dependent, relations, _without_owners({one.uid}))
@@ -59,7 +59,7 @@ def owners_by_state(one: GraphNode, relations: OwnerGraph) -> tuple[set[str], se
             present.add(owner.uid)
         elif found is None or found.view.uid != owner.uid:
             gone.add(owner.uid)
-        elif found.view.is_deleted and FOREGROUND in found.view.finalizers:
+        elif found.view.is_terminating and FOREGROUND in found.view.finalizers:
             waiting.add(owner.uid)
         else:
             present.add(owner.uid)
@@ -84,7 +84,7 @@ def _deletion(entry: Entry[GraphNode], relations: OwnerGraph, *, is_awaited: boo
     dependents = list(relations.dependents(one.uid)) if is_awaited else []
     blocks = any(owner.block_owner_deletion for owner in one.owners)
     if blocks and any(
-        other.view.is_deleted and FOREGROUND in other.view.finalizers for other in dependents
+        other.view.is_terminating and FOREGROUND in other.view.finalizers for other in dependents
     ):
         return _changed(entry, relations, _unblock)
     policy = "Background"
@@ -92,8 +92,8 @@ def _deletion(entry: Entry[GraphNode], relations: OwnerGraph, *, is_awaited: boo
         policy = "Orphan"
     elif dependents or FOREGROUND in one.finalizers:
         policy = "Foreground"
-    kind = relations.kind_at(entry.row.key)
-    namespace, name = kind.identity(entry.row.key)
+    kind = relations.kind_of_key(entry.row.key)
+    namespace, name = kind.parse_key(entry.row.key)
     return Remove(kind, namespace, name, one.uid, policy, entry.row.mod_revision, is_cleanup=True)
 
 
@@ -101,14 +101,14 @@ def _changed(
     entry: Entry[GraphNode], relations: OwnerGraph, change: Callable[[Object], Object]
 ) -> Change:
     """Return the step that changes the metadata of an object, unless it was replaced."""
-    kind, uid = relations.kind_at(entry.row.key), entry.view.uid
+    kind, uid = relations.kind_of_key(entry.row.key), entry.view.uid
 
     def change_same(item: Object) -> Object:
         if item["metadata"]["uid"] != uid:
             return item
         return {**item, "metadata": change(item["metadata"])}
 
-    return Change(kind, *kind.identity(entry.row.key), change_same)
+    return Change(kind, *kind.parse_key(entry.row.key), change_same)
 
 
 def _without_owners(uids: Collection[str]) -> Callable[[Object], Object]:

@@ -69,7 +69,7 @@ class Nodes:
     ) -> Iterable[ObjectKey]:
         """Return a node. Its pods only matter while it has a problem."""
         if kind is NODES:
-            yield kind.identity(entry.row.key)
+            yield kind.parse_key(entry.row.key)
         elif entry.view.spec.node_name in self._problems:
             yield "", entry.view.spec.node_name
 

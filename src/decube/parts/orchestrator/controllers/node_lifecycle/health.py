@@ -82,7 +82,7 @@ class NodeHealth:
             if number % _TOGETHER == 0:
                 yield steps
                 steps = []
-            _, name = NODES.identity(entry.row.key)
+            _, name = NODES.parse_key(entry.row.key)
             if world.is_unreadable(NODES, "", name) or world.is_unreadable(
                 LEASES, NODE_LEASE_NAMESPACE, name
             ):

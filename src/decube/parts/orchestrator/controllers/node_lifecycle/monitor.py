@@ -35,7 +35,7 @@ class NodeMonitor:
         self._resources = resources
         self._feeds = feeds
         self._clock = clock
-        self._health = NodeHealth(resources.renewed_s, grace_s)
+        self._health = NodeHealth(resources.last_renewal_s, grace_s)
         self._lost = LostPods()
 
     async def run(self) -> None:

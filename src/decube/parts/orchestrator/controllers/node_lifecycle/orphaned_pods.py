@@ -33,7 +33,7 @@ class LostPods:
 
     def plan(self, world: Snapshot, now_s: float) -> dict[str, Ending]:
         """Return the ends of pods by the names of their nodes."""
-        present = {NODES.identity(entry.row.key)[1] for entry in world.entries(NODES)}
+        present = {NODES.parse_key(entry.row.key)[1] for entry in world.entries(NODES)}
         present.update(name for _, name in world.unreadable(NODES))
         lost = [
             entry

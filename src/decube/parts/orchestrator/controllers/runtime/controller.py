@@ -26,4 +26,4 @@ class OwnChanges:
     ) -> Iterable[ObjectKey]:
         """Return the object itself."""
         if kind is self.kind:
-            yield kind.identity(entry.row.key)
+            yield kind.parse_key(entry.row.key)

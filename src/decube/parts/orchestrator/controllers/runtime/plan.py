@@ -138,7 +138,7 @@ async def apply(resources: Registry, plan: Plan, manager: str) -> Outcome:
                 outcome.error = outcome.error or error
             else:
                 outcome.done += [(step, name) for name in names]
-                title = step.kind.title
+                title = step.kind.group_resource
                 outcome.written[title] = max(revision, outcome.written.get(title, 0))
 
     creations = [

@@ -187,7 +187,7 @@ class Running:
             cache = self._feeds.of(kind).cache
             async for entries in in_portions(cache.entries(), _AT_ONCE):
                 for entry in entries:
-                    self._controller.add(kind.identity(entry.row.key))
+                    self._controller.add(kind.parse_key(entry.row.key))
             await self._clock.sleep(_RESYNC_S + len(cache) * _RESYNC_S_PER_OBJECT)
 
     def _world(self, refusal: str = "") -> Snapshot:
@@ -204,7 +204,7 @@ class Running:
             self._unsure.discard(place)
         for needed in (self._at_start, self._written.get(place, {})):
             for kind in self._kinds:
-                revision = Revision(needed.get(kind.title, 0))
+                revision = Revision(needed.get(kind.group_resource, 0))
                 await self._feeds.of(kind).cache.wait_until(revision)
         self._written.pop(place, None)
         world = self._world(self._refusals.get(place, ""))
@@ -251,7 +251,7 @@ class Running:
     async def _newest(self) -> dict[str, int]:
         """Return for each kind the revision that has all writes until now."""
         revision = await self._resources.revision()
-        return {kind.title: revision for kind in self._kinds}
+        return {kind.group_resource: revision for kind in self._kinds}
 
     def _note(self, place: ObjectKey, outcome: Outcome) -> None:
         """Keep what the next plan for an object needs. Raises what delays it."""

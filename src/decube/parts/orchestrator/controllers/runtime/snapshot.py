@@ -87,7 +87,7 @@ class Snapshot:
 
     def unreadable(self, kind: ResourceKind) -> set[tuple[str, str]]:
         """Return the namespaces and names of the objects that exist but cannot be read."""
-        return {kind.identity(key) for key in self._objects(kind).unreadable}
+        return {kind.parse_key(key) for key in self._objects(kind).unreadable}
 
     def is_unreadable(self, kind: ResourceKind, namespace: str, name: str) -> bool:
         """Return whether an object exists but cannot be read."""

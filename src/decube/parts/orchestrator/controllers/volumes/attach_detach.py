@@ -53,7 +53,7 @@ class VolumeAttachments:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the volumes of CSI drivers for which a change can matter."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is PERSISTENT_VOLUMES:
             names = {name}
         elif kind is VOLUME_ATTACHMENTS:
@@ -117,7 +117,7 @@ def _nodes_with_pods(volume: Object, world: Snapshot) -> set[str]:
         entry.view.spec.node_name
         for entry in world.entries_in(PODS, namespace)
         if entry.view.spec.node_name
-        and claim in claims_of(entry, PODS.identity(entry.row.key)[1])
+        and claim in claims_of(entry, PODS.parse_key(entry.row.key)[1])
         and world.read(PODS, entry).get("status", {}).get("phase") not in ("Succeeded", "Failed")
     }
 

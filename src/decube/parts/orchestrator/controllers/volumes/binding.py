@@ -70,12 +70,12 @@ class ClaimBinding:
     ) -> Iterable[ObjectKey]:
         """Return a claim, or those that a changed volume or class may concern."""
         if kind is PERSISTENT_VOLUME_CLAIMS:
-            yield kind.identity(entry.row.key)
+            yield kind.parse_key(entry.row.key)
             return
-        name = f'"{kind.identity(entry.row.key)[1]}"'.encode()
+        name = f'"{kind.parse_key(entry.row.key)[1]}"'.encode()
         for claim in world.entries(PERSISTENT_VOLUME_CLAIMS):
             if b'"phase":"Bound"' not in claim.row.value or name in claim.row.value:
-                yield PERSISTENT_VOLUME_CLAIMS.identity(claim.row.key)
+                yield PERSISTENT_VOLUME_CLAIMS.parse_key(claim.row.key)
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the next step of a binding."""
@@ -212,14 +212,14 @@ class VolumePhases:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a volume, or those that refer to a claim."""
-        place = kind.identity(entry.row.key)
+        place = kind.parse_key(entry.row.key)
         if kind is PERSISTENT_VOLUMES:
             yield place
             return
         name = f'"{place[1]}"'.encode()
         for volume in world.entries(PERSISTENT_VOLUMES):
             if name in volume.row.value:
-                yield PERSISTENT_VOLUMES.identity(volume.row.key)
+                yield PERSISTENT_VOLUMES.parse_key(volume.row.key)
 
     def plan(self, item: Object, world: Snapshot) -> Plan:
         """Return the new phase, or the release of a volume that its claim does not use."""

@@ -34,7 +34,7 @@ class EphemeralVolumes:
     ) -> Iterable[ObjectKey]:
         """Return a pod with such a volume, or the pod that owns a claim."""
         if kind is PODS:
-            return (kind.identity(entry.row.key),) if _FIELD in entry.row.value else ()
+            return (kind.parse_key(entry.row.key),) if _FIELD in entry.row.value else ()
         owner = entry.view.controller
         if owner is None or owner.kind != PODS.kind:
             return ()

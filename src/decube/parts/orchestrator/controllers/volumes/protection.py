@@ -84,7 +84,7 @@ class ClaimProtection:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return a claim, or those of a pod."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is PERSISTENT_VOLUME_CLAIMS:
             yield namespace, name
         else:
@@ -147,7 +147,7 @@ def _is_used(claim: Object, world: Snapshot) -> bool:
     """Return whether a pod on a node uses a claim. No node starts others with a deleted one."""
     return any(
         entry.view.spec.node_name
-        and name_of(claim) in claims_of(entry, PODS.identity(entry.row.key)[1])
+        and name_of(claim) in claims_of(entry, PODS.parse_key(entry.row.key)[1])
         for entry in world.entries_in(PODS, claim["metadata"]["namespace"])
     )
 

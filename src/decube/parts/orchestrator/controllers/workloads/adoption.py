@@ -50,7 +50,7 @@ class OwnerPlanner:
         self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
     ) -> Iterable[ObjectKey]:
         """Return the object itself, or the owner of another one, or those that can adopt it."""
-        namespace, name = kind.identity(entry.row.key)
+        namespace, name = kind.parse_key(entry.row.key)
         if kind is self.kind:
             yield namespace, name
             return
@@ -68,7 +68,7 @@ class OwnerPlanner:
         for entry in world.entries_in(self.kind, namespace):
             selector = self.selector_in(entry.row.value)
             if not selector.is_everything and selector.matches(labels):
-                yield self.kind.identity(entry.row.key)
+                yield self.kind.parse_key(entry.row.key)
 
     def selector_in(self, value: bytes) -> Selector:
         """Return the selector of a stored object."""

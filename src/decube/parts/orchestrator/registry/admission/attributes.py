@@ -45,7 +45,7 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
     @property
     def namespace(self) -> str:
         """The namespace of the object. A namespace is in itself."""
-        if self.kind.title == "namespaces":
+        if self.kind.group_resource == "namespaces":
             return self.name
         return str(self._metadata.get("namespace", ""))
 

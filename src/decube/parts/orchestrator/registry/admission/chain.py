@@ -134,17 +134,17 @@ class Admission:
 
     async def are_wanted(self, kind: ResourceKind) -> bool:
         """Return whether a webhook or a policy may look at objects that this server writes."""
-        if self._known is None or kind.title in _ESSENTIAL:
+        if self._known is None or kind.group_resource in _ESSENTIAL:
             return False
         return await self._known.has_any(_CONFIGURING)
 
     async def check(self, request: AdmissionAttributes) -> None:
         """Check a request that is valid otherwise. Raises `Refused`."""
         check_node(request)
-        if request.client.check_grant is not None and request.item is not None:
-            await request.client.check_grant(request.item, request.old)
+        if request.client.authorize_grant is not None and request.item is not None:
+            await request.client.authorize_grant(request.item, request.old)
         await check_growth(request, self._known)
-        if request.kind.title in SECURED and self._known is not None:
+        if request.kind.group_resource in SECURED and self._known is not None:
             await check_pod_security(request, self._known)
         if self._webhooks is None or self._policies is None or not await self._is_seen(request):
             return
@@ -156,7 +156,7 @@ class Admission:
         """Return whether a webhook or a policy may look at a request."""
         if self._known is None or request.kind.group == _CONFIGURATIONS:
             return False
-        if request.client.user is None and request.kind.title in _ESSENTIAL:
+        if request.client.user is None and request.kind.group_resource in _ESSENTIAL:
             return False
         return await self._known.has_any(_CONFIGURING)
 
@@ -202,7 +202,7 @@ PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
 
 async def admit(kind: ResourceKind, item: Object, known: Listers | None) -> None:
     """Complete a new object. Raises `Refused`."""
-    for plugin in PLUGINS.get(kind.title, ()):
+    for plugin in PLUGINS.get(kind.group_resource, ()):
         await plugin(item, known)
 
 

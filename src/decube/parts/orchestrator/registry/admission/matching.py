@@ -66,7 +66,7 @@ class Match:
 
 async def namespace_of(request: AdmissionAttributes, known: Listers) -> Object:
     """Return the namespace of a request, with what the request changes. Raises `Refused`."""
-    is_whole = request.kind.title == "namespaces" and not request.client.subresource
+    is_whole = request.kind.group_resource == "namespaces" and not request.client.subresource
     found = request.item if is_whole else None
     found = found or await known.get(NAMESPACES, "", request.namespace)
     if found is None:

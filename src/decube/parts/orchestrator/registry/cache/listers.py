@@ -7,7 +7,7 @@ the store, because it can be new. A list has at least what this server wrote bef
 from __future__ import annotations
 
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
@@ -18,8 +18,7 @@ from decube.store.types import KeyRange, RangeRequest, Revision
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.parts.orchestrator.registry.webhooks.client import PodTunnels
@@ -45,11 +44,11 @@ class Listers:
         self._written: dict[str, int] = {}
         self.converter = Converter(self)
         self._caches: dict[tuple[ResourceKind, ...], list[tuple[Cache[ObjectView], str]]] = {}
-        self._lists: dict[tuple[str, str, str], tuple[int, list[Object]]] = {}
+        self._lists: dict[tuple[str, str, str], tuple[int, list[Any]]] = {}
 
     def note(self, kind: ResourceKind, revision: int) -> None:
         """Note the revision at which this server wrote an object of a kind."""
-        self._written[kind.title] = revision
+        self._written[kind.group_resource] = revision
 
     def kinds(self) -> list[ResourceKind]:
         """Return all kinds that are served."""
@@ -61,7 +60,11 @@ class Listers:
 
     def versions(self, kind: ResourceKind) -> list[ResourceKind]:
         """Return a kind in its other versions."""
-        return [one for one in self._feeds.catalogue if one.title == kind.title and one is not kind]
+        return [
+            one
+            for one in self._feeds.catalogue
+            if one.group_resource == kind.group_resource and one is not kind
+        ]
 
     def kind_named(self, api_version: str, kind: str) -> ResourceKind | None:
         """Return a kind by the names in its objects."""
@@ -86,7 +89,9 @@ class Listers:
             await self._wait_until_current(kind, cache)
         return await self.row(kind, namespace, name)
 
-    async def some(self, kind: ResourceKind, namespace: str, count_max: int) -> list[Object]:
+    async def some(
+        self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
+    ) -> list[ObjectT]:
         """Return the first objects of a built-in kind in a namespace. Nothing is remembered."""
         cache = self._feeds.of(kind).cache
         if not self._is_current(kind, cache):
@@ -95,8 +100,8 @@ class Listers:
         return [decode(kind, row.value, row.mod_revision) for row in rows[:count_max]]
 
     async def get(
-        self, kind: ResourceKind, namespace: str, name: str, *, wait_s: float = 0.0
-    ) -> Object | None:
+        self, kind: ResourceKind[ObjectT], namespace: str, name: str, *, wait_s: float = 0.0
+    ) -> ObjectT | None:
         """Return an object, None if it does not exist after a time."""
         row = await self.row(kind, namespace, name)
         while row is None and wait_s > 0:
@@ -127,7 +132,7 @@ class Listers:
         """
         caches = self._caches.get(kinds)
         if caches is None:
-            caches = [(self._feeds.of(kind).cache, kind.title) for kind in kinds]
+            caches = [(self._feeds.of(kind).cache, kind.group_resource) for kind in kinds]
             self._caches[kinds] = caches
         for cache, title in caches:
             if cache.row_count or not cache.has(Revision(self._written.get(title, 0))):
@@ -136,18 +141,18 @@ class Listers:
 
     def _is_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> bool:
         """Return whether a cache has what this server wrote before, as it nearly always does."""
-        return cache.has(Revision(self._written.get(kind.title, 0)))
+        return cache.has(Revision(self._written.get(kind.group_resource, 0)))
 
     async def _wait_until_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> None:
         await cache.wait_until_loaded()
-        await cache.wait_until(Revision(self._written.get(kind.title, 0)))
+        await cache.wait_until(Revision(self._written.get(kind.group_resource, 0)))
 
-    async def all(self, kind: ResourceKind, namespace: str = "") -> list[Object]:
+    async def all(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
         """Return all objects of a kind, or of one namespace, by name."""
         cache = self._feeds.of(kind).cache
         if not self._is_current(kind, cache):
             await self._wait_until_current(kind, cache)
-        place = (kind.title, kind.version, namespace)
+        place = (kind.group_resource, kind.version, namespace)
         changes, found = self._lists.get(place, (-1, []))
         if changes != cache.changes:
             entries = cache.select("namespace", namespace) if namespace else cache.entries()

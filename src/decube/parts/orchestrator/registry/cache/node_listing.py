@@ -21,7 +21,7 @@ _BEHIND_S_MAX: Final = 1.0
 def open_listing(store: Store, feed: WatchCache, query: ListQuery) -> Listing:
     """Return the list of a query. Raises `Refused` for a wrong token."""
     is_new = query.revision == LATEST and not query.token
-    if is_new and feed.kind.root == ROOT and query.selection.value_of("spec.nodeName"):
+    if is_new and feed.kind.key_prefix == ROOT and query.selection.value_of("spec.nodeName"):
         return _NodeListing(store, feed, query)
     return Listing(store, feed.kind, query, feed.cache)
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.objects.cache import Cache
-from decube.parts.orchestrator.model.kinds import Catalogue
+from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 from decube.parts.orchestrator.registry.storage.records import ROOT
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import KeyRange
@@ -46,7 +46,7 @@ class GraphNode(msgspec.Struct, frozen=True):
     namespace: str = ""
     owners: tuple[OwnerReference, ...] = ()
     finalizers: tuple[str, ...] = ()
-    is_deleted: bool = False
+    is_terminating: bool = False
     is_record: bool = False
     is_unreadable: bool = False
 
@@ -152,13 +152,13 @@ class OwnerGraph:
             await cache.wait_until_loaded()
             await cache.wait_until(revision)
 
-    def knows(self, key: bytes) -> bool:
+    def is_served(self, key: bytes) -> bool:
         """Return whether a key is that of an object of a known kind."""
-        return self._catalogue.at(_root_of(key)) is not None
+        return self._catalogue.find_by_prefix(_root_of(key)) is not None
 
-    def kind_at(self, key: bytes) -> ResourceKind:
+    def kind_of_key(self, key: bytes) -> ResourceKind:
         """Return the kind of the object with a key. Raises `KeyError` if it is unknown."""
-        kind = self._catalogue.at(_root_of(key))
+        kind = self._catalogue.find_by_prefix(_root_of(key))
         if kind is None:
             raise KeyError(key)
         return kind
@@ -171,7 +171,7 @@ class OwnerGraph:
         """Return the objects that an object owns."""
         for cache in self.caches:
             for entry in cache.select("owner", uid):
-                if self.knows(entry.row.key):
+                if self.is_served(entry.row.key):
                     yield entry
 
     def dependents_by_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
@@ -188,14 +188,14 @@ class OwnerGraph:
         """Return the keys of unreadable objects; none while the cache is not kept up to date."""
         for cache in self.caches if self._is_running else ():
             for entry in cache.select(_UNREADABLE, ""):
-                if self.knows(entry.row.key):
+                if self.is_served(entry.row.key):
                     yield entry.row.key
 
-    def content(self, namespace: str) -> Iterator[Entry[GraphNode]]:
+    def in_namespace(self, namespace: str) -> Iterator[Entry[GraphNode]]:
         """Return the objects in a namespace."""
         for cache in self.caches:
             for entry in cache.select("namespace", namespace):
-                if self.knows(entry.row.key):
+                if self.is_served(entry.row.key):
                     yield entry
 
     def of_kind(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:
@@ -209,7 +209,7 @@ class OwnerGraph:
     def owner_key(self, owner: OwnerReference, namespace: str) -> bytes | None:
         """Return the key of an owner, None if its kind is unknown or cannot be one."""
         group = owner.api_version.rpartition("/")[0]
-        kind = self._catalogue.named(group, owner.kind)
+        kind = self._catalogue.find_by_kind(group, owner.kind)
         if kind is None or (kind.is_namespaced and not namespace):
             return None
         return kind.key(namespace, owner.name)

@@ -62,7 +62,7 @@ class WatchEvent:
         self._kind = kind
         self._texts: dict[str, bytes] = {}
 
-    def seen_by(self, selection: SelectionPredicate) -> str:
+    def type_for(self, selection: SelectionPredicate) -> str:
         """Return what the change is for a selection: ADDED, MODIFIED, DELETED or nothing."""
         was, is_now = (
             entry is not None and selection.matches(entry.row, entry.view)
@@ -72,7 +72,7 @@ class WatchEvent:
             return "MODIFIED" if is_now else "DELETED"
         return "ADDED" if is_now else ""
 
-    def line(self, what: str) -> bytes:
+    def encode(self, what: str) -> bytes:
         """Return the change as a line of a watch."""
         line = self._texts.get(what)
         if line is None:
@@ -98,11 +98,11 @@ class Subscription:
         self.waiting_bytes = 0
         self._continue_after: int | None = None
         self._bell = Bell(feed.turns)
-        self.is_over = False
+        self.is_expired = False
 
     def add(self, change: WatchEvent) -> None:
         """Add a change."""
-        if self._continue_after is not None or self.is_over or change.revision <= self._seen:
+        if self._continue_after is not None or self.is_expired or change.revision <= self._seen:
             return
         self._waiting.append(change)
         self.waiting_bytes += change.size_bytes
@@ -118,13 +118,13 @@ class Subscription:
 
     def end(self) -> None:
         """Pass on no more changes, because some are missing."""
-        self.is_over = True
+        self.is_expired = True
         self._clear()
         self._bell.ring()
 
     async def next(self, timeout_s: float) -> list[WatchEvent]:
-        """Return the next changes; none after a time without one, or if it `is_over`."""
-        while not self.is_over and await self._bell.wait(timeout_s):
+        """Return the next changes; none after a time without one, or if it `is_expired`."""
+        while not self.is_expired and await self._bell.wait(timeout_s):
             if changes := self._take():
                 return changes
         return []
@@ -167,7 +167,7 @@ class WatchCache:
         self.name = f"{kind.resource}-feed"
         self.cache: Cache[ObjectView] = _FeedCache(
             store,
-            KeyRange.prefix(kind.root.encode()),
+            KeyRange.prefix(kind.key_prefix.encode()),
             view=_checked_view,
             indexes=INDEXES,
         )
@@ -217,14 +217,16 @@ class WatchCache:
                 subscription.add(change)
 
     def _scopes(self, entry: Entry[ObjectView]) -> Iterator[Scope]:
-        namespace, name = self.kind.identity(entry.row.key)
+        namespace, name = self.kind.parse_key(entry.row.key)
         yield "namespace", namespace
         yield "name", f"{namespace}/{name}"
         if entry.view.spec.node_name:
             yield "node", entry.view.spec.node_name
 
-    async def open(self, namespace: str, selection: SelectionPredicate, seen: int) -> Subscription:
-        """Begin a watch after a revision. Raises `StatusError`; `close` it."""
+    async def subscribe(
+        self, namespace: str, selection: SelectionPredicate, seen: int
+    ) -> Subscription:
+        """Begin a watch after a revision. Raises `StatusError`; `unsubscribe` it."""
         await self._ready.wait()
         scope = _scope_of(namespace, selection)
         subscription = Subscription(self, scope, seen)
@@ -255,7 +257,7 @@ class WatchCache:
         entries = (entry for entry in (change.before, change.after) if entry is not None)
         return {scope for entry in entries for scope in self._scopes(entry)}
 
-    def close(
+    def unsubscribe(
         self, namespace: str, selection: SelectionPredicate, subscription: Subscription
     ) -> None:
         """End a watch."""

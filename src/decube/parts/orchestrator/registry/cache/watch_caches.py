@@ -7,7 +7,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.supervision import run_supervised
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, Catalogue
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.custom.definitions import Definitions
@@ -26,16 +27,16 @@ class WatchCaches:
     def __init__(self, store: Store) -> None:
         self._store = store
         self.catalogue = Catalogue(USAGE_KINDS)
-        self.relations = OwnerGraph(store, self.catalogue)
+        self.owner_graph = OwnerGraph(store, self.catalogue)
         """Which objects own others. The controllers run it."""
         self._feeds: dict[tuple[str, str, str, bool], WatchCache] = {}
         self._opened: asyncio.Queue[WatchCache] = asyncio.Queue()
         self.definitions = Definitions(self.of(CUSTOM_RESOURCE_DEFINITIONS).cache)
-        self.catalogue.defined = self.definitions.kinds
+        self.catalogue.custom_kinds = self.definitions.kinds
 
     def of(self, kind: ResourceKind) -> WatchCache:
         """Return the feed of a kind."""
-        name = (kind.title, kind.version, kind.kind, kind.is_namespaced)
+        name = (kind.group_resource, kind.version, kind.kind, kind.is_namespaced)
         feed = self._feeds.get(name)
         if feed is None:
             feed = self._feeds[name] = WatchCache(self._store, kind)
@@ -46,10 +47,14 @@ class WatchCaches:
     def unreadable(self) -> dict[bytes, ResourceKind]:
         """Return the keys of the unreadable rows that this server has seen, with their kinds."""
         keys = {key for feed in self._feeds.values() for key in feed.cache.unreadable}
-        keys.update(self.relations.unreadable())
-        return {key: self.relations.kind_at(key) for key in keys if self.relations.knows(key)}
+        keys.update(self.owner_graph.unreadable())
+        return {
+            key: self.owner_graph.kind_of_key(key)
+            for key in keys
+            if self.owner_graph.is_served(key)
+        }
 
-    async def begin(self, kind: ResourceKind) -> None:
+    async def wait_until_synced(self, kind: ResourceKind) -> None:
         """Wait a moment until the feed of a kind has begun.
 
         Then clients can watch the kind from whatever they read or write next.

@@ -1,11 +1,11 @@
-"""The type of a custom kind: what its definition says about the objects of one version."""
+"""The schema of a custom kind, with everything that is derived from it once and then cached."""
 
 from __future__ import annotations
 
-import hashlib
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -17,70 +17,52 @@ from decube.parts.orchestrator.registry.custom.schema.string_formats import prog
 from decube.parts.orchestrator.registry.custom.schema.structural import Schema, read_object
 from decube.parts.orchestrator.registry.patches.managed.shapes import WHOLE, Shape, shape_of
 from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
-from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.custom_types import CustomType
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.model.schema.reading import Unknown
-    from decube.parts.orchestrator.registry.strategies.base import Strategy
 
-_ALL: Final = b'{"x-kubernetes-preserve-unknown-fields":true}'
-
-
-class Column(msgspec.Struct, frozen=True, rename="camel"):
-    """A column that `kubectl get` shows."""
-
-    name: str
-    type: str
-    json_path: str
-    format: str = ""
-    description: str = ""
-    priority: int = 0
+# How many of each cost as much as decoding and validating one plain value.
+_DEFAULT_BYTES_PER_VALUE: Final = 100
+_REGEX_INSTRUCTIONS_PER_VALUE: Final = 30
+_SUBSCHEMAS_PER_VALUE: Final = 4
+_ENUM_ENTRIES_PER_VALUE: Final = 200
+_compiled: WeakKeyDictionary[CustomType, CompiledSchema] = WeakKeyDictionary()
 
 
-class Scale(msgspec.Struct, frozen=True, rename="camel"):
-    """Where the numbers of the subresource `scale` are."""
-
-    spec_replicas_path: str
-    status_replicas_path: str
-    label_selector_path: str = ""
+def compiled_schema(custom: CustomType) -> CompiledSchema:
+    """Return the schema of a custom kind. It is cached until the definition changes."""
+    return _compiled.get(custom) or _compiled.setdefault(custom, CompiledSchema(custom.schema_json))
 
 
-class Conversion(msgspec.Struct, frozen=True):
-    """The webhook that converts objects between versions, and the version that is stored."""
+class CompiledSchema:
+    """An `openAPIV3Schema` whose parts are computed on first use."""
 
-    stored: str
-    webhook: dict[str, Any]
-
-
-class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True):
-    """The type of one version. `definition` is the name of the object that defines it."""
-
-    definition: str
-    schema_text: msgspec.Raw = msgspec.Raw(_ALL)
-    has_status: bool = False
-    scale: Scale | None = None
-    columns: tuple[Column, ...] = ()
-    selectable: tuple[str, ...] = ()
-    """The fields by which lists can select, such as `spec.color`."""
-    is_terminating: bool = False
-    conversion: Conversion | None = None
-    """What converts objects; None if the versions differ only in their names."""
-    warning: str = ""
-    """What clients are warned of if the version is deprecated."""
+    def __init__(self, schema_json: msgspec.Raw) -> None:
+        self._schema_json = schema_json
 
     @cached_property
-    def schema(self) -> Schema:
-        """The schema. Most kinds of a large project are never used."""
-        return Schema(msgspec.json.decode(self.schema_text))
+    def root(self) -> Schema:
+        """The structural schema of the whole object."""
+        return Schema(msgspec.json.decode(self._schema_json))
 
     @cached_property
     def cost(self) -> int:
-        """The factor by which the schema multiplies the work for an object."""
+        """The factor by which the schema multiplies the CPU time for an object; see `cost_of`."""
         try:
-            return cost_of(self.schema)
+            return cost_of(self.root)
         except (TooLarge, WrongType):  # an object that needs this default is rejected
             return HUGE
+
+    @cached_property
+    def object_type(self) -> ObjectType:
+        """The type with which `managedFields` are tracked."""
+        implicit = {"apiVersion": WHOLE, "kind": WHOLE, "metadata": shape_of(META)}
+        shape = self.root.shape
+        return ObjectType(
+            Shape(lambda: {**shape.fields, **implicit}, shape.items), {"metadata": {}}
+        )
 
     @property
     def is_prepared(self) -> bool:
@@ -88,60 +70,37 @@ class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True):
         return "cost" in vars(self)
 
     def prepare(self) -> None:
-        """Compute all that walks the whole schema, and compile its patterns."""
-        _ = self.schema.has_rules, self.schema.has_defaults, self.managed, self.cost
+        """Compute every property that walks the whole schema, and compile the `pattern`s."""
+        _ = self.root.has_rules, self.root.has_defaults, self.object_type, self.cost
 
-    @cached_property
-    def digest(self) -> str:
-        """What changes with the schema."""
-        return hashlib.sha256(self.schema_text).hexdigest()
-
-    @cached_property
-    def rules(self) -> Strategy:
-        """The rules of the objects."""
-        return CustomResourceStrategy(self)
-
-    @cached_property
-    def managed(self) -> ObjectType:
-        """Which fields can have managers."""
-        known = {"apiVersion": WHOLE, "kind": WHOLE, "metadata": shape_of(META)}
-        shape = self.schema.shape
-        return ObjectType(Shape(lambda: {**shape.fields, **known}, shape.items), {"metadata": {}})
-
-    def read(self, sent: Object, unknown: Unknown) -> Object:
-        """Return an object in the form in which it is stored. Raises `WrongType`."""
-        return read_object({"metadata": {}, **sent}, self.schema, unknown)
-
-
-# MERGED What a schema adds to the work for each value of an object.
-# MERGED
-# MERGED Alternatives, patterns and defaults multiply that work, so a small object can be expensive.
-
-# How many of each cost as much as a plain value.
-_DEFAULT_BYTES: Final = 100
-_INSTRUCTIONS: Final = 30
-_ALTERNATIVES: Final = 4
-_CHOICES: Final = 200
+    def prune_and_default(self, item: Object, unknown: Unknown) -> Object:
+        """Return an object without unknown fields and with its defaults. Raises `WrongType`."""
+        return read_object({"metadata": {}, **item}, self.root, unknown)
 
 
 def cost_of(schema: Schema) -> int:
-    """Return the factor for the most expensive value of a schema, 1 for a plain one."""
-    defaults = sum(len(inner.default_json) for inner in schema.defaulted_fields.values())
-    own = (defaults + len(schema.default_json)) / _DEFAULT_BYTES + _validation_cost(schema.source)
-    return max(1 + int(own), *map(cost_of, schema.parts), 1)
+    """Return the cost of the most expensive value in a schema, relative to a plain value.
+
+    `anyOf`, patterns and defaults multiply the work, so a small object can be expensive.
+    """
+    default_bytes = sum(len(child.default_json) for child in schema.defaulted_fields.values())
+    default_bytes += len(schema.default_json)
+    own_cost = default_bytes / _DEFAULT_BYTES_PER_VALUE + _validation_cost(schema.source)
+    return max(1 + int(own_cost), *map(cost_of, schema.parts), 1)
 
 
-def _validation_cost(source: Object, *, is_alternative: bool = False) -> float:
-    cost = (len(source.get("enum") or ()) + len(source.get("required") or ())) / _CHOICES
-    if pattern := source.get("pattern"):
+def _validation_cost(schema: Object, *, is_subschema: bool = False) -> float:
+    entry_count = len(schema.get("enum") or ()) + len(schema.get("required") or ())
+    cost = entry_count / _ENUM_ENTRIES_PER_VALUE
+    if pattern := schema.get("pattern"):
         with suppress(ValueError):
-            cost += program_size(pattern) / _INSTRUCTIONS
-    nested = [inner for name in ("allOf", "anyOf", "oneOf") for inner in source.get(name) or ()]
-    nested.append(source.get("not"))
-    if is_alternative:
-        nested += [*source.get("properties", {}).values(), source.get("items")]
+            cost += program_size(pattern) / _REGEX_INSTRUCTIONS_PER_VALUE
+    nested = [child for name in ("allOf", "anyOf", "oneOf") for child in schema.get(name) or ()]
+    nested.append(schema.get("not"))
+    if is_subschema:
+        nested += [*schema.get("properties", {}).values(), schema.get("items")]
     return cost + sum(
-        1 / _ALTERNATIVES + _validation_cost(inner, is_alternative=True)
-        for inner in nested
-        if isinstance(inner, dict)
+        1 / _SUBSCHEMAS_PER_VALUE + _validation_cost(child, is_subschema=True)
+        for child in nested
+        if isinstance(child, dict)
     )

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
+from decube.parts.orchestrator.model.custom_types import (
+    ConversionWebhook,
+    CustomType,
+    PrinterColumn,
+    ScalePaths,
+)
 from decube.parts.orchestrator.model.kinds import (
     ResourceKind,
     Subresource,
-)
-from decube.parts.orchestrator.registry.custom.compiled_schema import (
-    Column,
-    Conversion,
-    CustomType,
-    Scale,
 )
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class _Validation(msgspec.Struct):
 
 class _Subresources(msgspec.Struct):
     status: dict[str, Any] | None = None
-    scale: Scale | None = None
+    scale: ScalePaths | None = None
 
 
 class _Field(msgspec.Struct):
@@ -67,7 +67,7 @@ class _Version(msgspec.Struct, rename="camel"):
     deprecation_warning: str = ""
     schema: _Validation | None = None
     subresources: _Subresources = msgspec.field(default_factory=_Subresources)
-    additional_printer_columns: tuple[Column, ...] = ()
+    additional_printer_columns: tuple[PrinterColumn, ...] = ()
     selectable_fields: tuple[_Field, ...] = ()
 
 
@@ -115,7 +115,7 @@ class Definitions:
         self._kinds: Sequence[ResourceKind] = ()
         self._read: dict[bytes, tuple[Revision, tuple[ResourceKind, ...]]] = {}
 
-    async def catch_up(self, revision: Revision) -> None:
+    async def wait_until(self, revision: Revision) -> None:
         """Return when the definitions up to a revision are known."""
         # Some releases of etcd report their progress only every 10 minutes.
         with suppress(TimeoutError):
@@ -206,12 +206,12 @@ def _type_of(found: _Definition, version: _Version, api_version: str) -> CustomT
     stored = next((one.name for one in found.spec.versions if one.storage), version.name)
     return CustomType(
         definition=found.metadata.name,
-        schema_text=schema.schema,
+        schema_json=schema.schema,
         has_status=version.subresources.status is not None,
         scale=version.subresources.scale,
         columns=version.additional_printer_columns,
-        selectable=tuple(one.path.removeprefix(".") for one in version.selectable_fields),
+        selectable_fields=tuple(one.path.removeprefix(".") for one in version.selectable_fields),
         is_terminating=bool(found.metadata.deletion_timestamp),
-        conversion=None if webhook is None else Conversion(stored, webhook),
-        warning=warning,
+        conversion=None if webhook is None else ConversionWebhook(stored, webhook),
+        deprecation_warning=warning,
     )

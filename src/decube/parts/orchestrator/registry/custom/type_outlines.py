@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.schema.types import META, fields_of, type_of
 from decube.parts.orchestrator.registry.cel.protocol import ROOT
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -33,7 +34,7 @@ def outline_of(kind: ResourceKind) -> Outline:
         _add_built_in(type_of(kind.api_version, kind.kind), ROOT, found)
         return found
     _add_built_in(META, META, found)
-    _add_custom(kind.custom.schema, ROOT, found)
+    _add_custom(compiled_schema(kind.custom).root, ROOT, found)
     identity = {"apiVersion": "string", "kind": "string", "metadata": f"struct {META}"}
     found[ROOT] = {**found[ROOT], **identity}
     return found

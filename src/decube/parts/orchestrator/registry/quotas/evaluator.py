@@ -43,8 +43,8 @@ _ENDED: Final = ("Failed", "Succeeded")
 
 def object_count_usage(kind: ResourceKind) -> ResourceList:
     """Return what each object of a kind uses."""
-    counts = {f"count/{kind.title}": ONE}
-    return {**counts, kind.title: ONE} if kind.title in _OLD_NAMES else counts
+    counts = {f"count/{kind.group_resource}": ONE}
+    return {**counts, kind.group_resource: ONE} if kind.group_resource in _OLD_NAMES else counts
 
 
 def usage_of(kind: ResourceKind, item: Object, now: datetime) -> ResourceList:

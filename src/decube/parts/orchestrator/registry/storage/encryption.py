@@ -30,7 +30,7 @@ if TYPE_CHECKING:
         WatchRequest,
     )
 
-_ROOT: Final = kind_of("v1", "Secret").root.encode()
+_ROOT: Final = kind_of("v1", "Secret").key_prefix.encode()
 _FIELD: Final = "secret"
 _START: Final = b'{"encrypted":"'
 _END: Final = b'"}'

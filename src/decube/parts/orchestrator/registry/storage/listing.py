@@ -74,7 +74,7 @@ class Listing:
         """
         self._checked = cache
         self.unreadable: dict[bytes, str] = {}
-        scope = f"{kind.root}{query.namespace}/" if query.namespace else kind.root
+        scope = f"{kind.key_prefix}{query.namespace}/" if query.namespace else kind.key_prefix
         selection = query.selection
         self._digest = listing_digest(scope, str(selection.labels), repr(selection.fields))
         self._store = store
@@ -142,7 +142,7 @@ class Listing:
             return True
         reason = unreadable_reason(row)
         name = self._query.selection.value_of("metadata.name")
-        if reason and name in ("", self._kind.identity(row.key)[1]):
+        if reason and name in ("", self._kind.parse_key(row.key)[1]):
             self.unreadable[row.key] = reason
         return not reason
 

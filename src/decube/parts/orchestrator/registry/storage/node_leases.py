@@ -56,7 +56,7 @@ class NodeLeaseStore(DelegatingStore):
         self._is_leader = is_leader
         self._renewals: dict[bytes, _Renewal] = {}
 
-    def renewed_s(self, node: str) -> float:
+    def last_renewal_s(self, node: str) -> float:
         """Return when this server last kept a renewal, on the monotonic clock; 0 for never."""
         found = self._renewals.get(_ROOT + node.encode())
         return 0.0 if found is None else found.last_s
@@ -161,7 +161,7 @@ class RenewalCache:
         self._leases = leases
         self._known: dict[bytes, tuple[int, bytes]] = {}
 
-    async def answer(self, key: bytes, sent: Renewal) -> Object | None:
+    async def renew(self, key: bytes, sent: Renewal) -> Object | None:
         """Return the renewed lease; None if the request must be served like others.
 
         Its fields have the same order as in other answers, because clients send it back like that.
@@ -172,7 +172,7 @@ class RenewalCache:
         row = await self._leases.renew_again(key, revision, sent.time)
         return None if row is None else decode(LEASES, row.value, row.mod_revision)
 
-    def note(self, key: bytes, sent: Renewal) -> None:
+    def remember(self, key: bytes, sent: Renewal) -> None:
         """Remember a request that was served, if it only renewed the lease."""
         if revision := self._leases.revision_renewed_at(key, sent.time):
             if len(self._known) >= _KNOWN_MAX:

@@ -10,14 +10,15 @@ of objects is not decoded.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError, not_found
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import ObjectT, kind_of
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.storage import records, versions
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
 from decube.store.types import KeyRange, RangeRequest
@@ -61,7 +62,7 @@ def encode(kind: ResourceKind, item: Object, before: Object | None = None) -> by
 
 def encode_change(kind: ResourceKind, item: Object, row: KeyValue, now: str = "") -> bytes:
     """Return the new value of an object's row, which was written before."""
-    if kind.root == records.ROOT and is_record(item):
+    if kind.key_prefix == records.ROOT and is_record(item):
         return records.encode_record(item, row.value, now)
     if versions.is_v1_autoscaler(kind):
         return encode(kind, item, msgspec.json.decode(row.value))
@@ -92,11 +93,11 @@ def response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
 
 
 def decode(
-    kind: ResourceKind,
+    kind: ResourceKind[ObjectT],
     value: bytes,
     revision: int,
     decoder: msgspec.json.Decoder[Any] = _DECODER,
-) -> Object:
+) -> ObjectT:
     """Return a stored object with its resource version. A `decoder` can leave out fields."""
     item: Object = decoder.decode(value)
     if kind.group == versions.EVENTS_GROUP:
@@ -104,17 +105,17 @@ def decode(
     if versions.is_v1_autoscaler(kind):
         item = versions.autoscaler_to_v1(item)
     if kind.custom is not None and _has_defaults(kind):
-        item = kind.custom.read(item, Unknown())
+        item = compiled_schema(kind.custom).prune_and_default(item, Unknown())
     item["kind"], item["apiVersion"] = kind.kind, kind.api_version
     item["metadata"]["resourceVersion"] = str(revision)
-    if kind.root == records.ROOT:
+    if kind.key_prefix == records.ROOT:
         records.show(item)
-    return item
+    return cast("ObjectT", item)
 
 
 def _has_defaults(kind: ResourceKind) -> bool:
     """Return whether a stored object can lack what its definition has got since."""
-    return kind.custom is not None and kind.custom.schema.has_defaults
+    return kind.custom is not None and compiled_schema(kind.custom).root.has_defaults
 
 
 async def read_row(store: Store, kind: ResourceKind, namespace: str, name: str) -> KeyValue:

@@ -187,9 +187,9 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
             return False
         if not self.fields:
             return True
-        namespace, name = self.kind.identity(row.key)
+        namespace, name = self.kind.parse_key(row.key)
         known = {"metadata.name": name, "metadata.namespace": namespace, "name": name}
-        if self.kind.root == records.ROOT:
+        if self.kind.key_prefix == records.ROOT:
             known["spec.nodeName"] = view.spec.node_name
         item = None
         for field, value, equal in self.fields:
@@ -211,7 +211,7 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
 
     def _read(self, row: KeyValue) -> Any:  # noqa: ANN401 - any JSON
         item = msgspec.json.decode(row.value)
-        if self.kind.root == records.ROOT:
+        if self.kind.key_prefix == records.ROOT:
             records.show(item)
         return item
 
@@ -226,8 +226,8 @@ def parse_predicate(kind: ResourceKind, labels: str, fields: str) -> SelectionPr
 
 
 def _conditions(kind: ResourceKind, text: str) -> Iterator[tuple[str, str, bool]]:
-    own = _FIELDS.get(kind.title, _FIELDS.get(kind.resource, ()))
-    known = (*_NAMES, *(own if kind.custom is None else kind.custom.selectable))
+    own = _FIELDS.get(kind.group_resource, _FIELDS.get(kind.resource, ()))
+    known = (*_NAMES, *(own if kind.custom is None else kind.custom.selectable_fields))
     parts = re.split(r"(?<!\\),", text) if text else []
     if len(parts) > _CONDITIONS_MAX:
         raise bad_request(f"a field selector has at most {_CONDITIONS_MAX} conditions")

@@ -75,7 +75,7 @@ def unreadable_message(kind: ResourceKind, key: bytes, reason: str) -> str:
 
 def object_name(kind: ResourceKind, key: bytes) -> str:
     """Return the resource, namespace and name in a key, such as `secrets default/db`."""
-    return f"{kind.title} {escaped(key[len(kind.root) :])}"
+    return f"{kind.group_resource} {escaped(key[len(kind.key_prefix) :])}"
 
 
 def unreadable_reason(row: KeyValue) -> str:
@@ -118,7 +118,7 @@ def _check_name(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generate
 @cache
 def _stored_kinds() -> dict[bytes, ResourceKind]:
     """Return the built-in kinds by root. Objects are stored in the first version."""
-    return {kind.root.encode().rstrip(b"/"): kind for kind in reversed(built_in_kinds())}
+    return {kind.key_prefix.encode().rstrip(b"/"): kind for kind in reversed(built_in_kinds())}
 
 
 @cache

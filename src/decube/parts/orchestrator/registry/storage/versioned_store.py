@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.webhooks.conversion import Converter
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, OperationResult, RangeRequest
@@ -30,11 +29,11 @@ if TYPE_CHECKING:
 _KINDS_MAX: Final = 1024
 
 
-def store_for(store: Store, kind: ResourceKind, known: Listers | None) -> Store:
+def store_for(store: Store, kind: ResourceKind, converter: Converter | None) -> Store:
     """Return a store that has the objects of a kind in its version."""
-    if known is None or kind.custom is None or kind.custom.conversion is None:
+    if converter is None or kind.custom is None or kind.custom.conversion is None:
         return store
-    return VersionedStore(store, kind, known.converter)
+    return VersionedStore(store, kind, converter)
 
 
 def has_old_rows(store: Store) -> bool:
@@ -71,7 +70,7 @@ async def rows_in_version(
 def _stored_kind(kind: ResourceKind) -> ResourceKind:
     """Return a kind in its storage version, which may not be served."""
     conversion = kind.custom and kind.custom.conversion
-    return replace(kind, version=conversion.stored) if conversion else kind
+    return replace(kind, version=conversion.storage_version) if conversion else kind
 
 
 class VersionedStore(DelegatingStore):
@@ -80,7 +79,7 @@ class VersionedStore(DelegatingStore):
     def __init__(self, store: Store, kind: ResourceKind, converter: Converter) -> None:
         super().__init__(store)
         self._kind = kind
-        self._root = kind.root.encode()
+        self._root = kind.key_prefix.encode()
         self._converter = converter
         self._written: Object | None = None
         self.has_old = False

@@ -22,6 +22,7 @@ from decube.parts.orchestrator.registry.strategies.core.table import CORE_RULES
 from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
     CustomResourceDefinitionStrategy,
 )
+from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
 from decube.parts.orchestrator.registry.strategies.ingresses import IngressClasses, Ingresses
 from decube.parts.orchestrator.registry.strategies.network_policies import NetworkPolicies
 from decube.parts.orchestrator.registry.strategies.roles import RoleBindings, Roles
@@ -78,5 +79,5 @@ _RULES: Final[Mapping[str, Strategy]] = {
 def strategy_of(kind: ResourceKind) -> Strategy:
     """Return the rules of a kind."""
     if kind.custom is not None:
-        return kind.custom.rules
-    return _RULES.get(kind.title, PLAIN)
+        return CustomResourceStrategy(kind.custom)
+    return _RULES.get(kind.group_resource, PLAIN)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.custom.json_path import find_values
 from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     NEW,
@@ -15,8 +16,8 @@ from decube.parts.orchestrator.registry.custom.schema.object_validation import (
 from decube.parts.orchestrator.registry.strategies.base import Strategy, keep
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.custom_types import CustomType
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType
 
 _GO_TYPES: Final = {str: "string", float: "float64", bool: "bool", list: "[]interface {}"}
 _REPLICAS_MAX: Final = 2**31 - 1
@@ -50,7 +51,7 @@ class CustomResourceStrategy(Strategy):
 
     def validate_create(self, item: Object, causes: FieldErrors) -> None:
         """Check a new object."""
-        schema = self._custom.schema
+        schema = compiled_schema(self._custom).root
         Checker(causes).check(item, schema.source)
         self._check_scale(item, causes)
         check_objects(item, schema, "", causes)
@@ -58,7 +59,7 @@ class CustomResourceStrategy(Strategy):
 
     def validate_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a changed object. What was wrong before can stay."""
-        schema, faults = self._custom.schema, FieldErrors()
+        schema, faults = compiled_schema(self._custom).root, FieldErrors()
         Checker(causes).check(item, schema.source, old=before)
         self._check_scale(item, causes)
         check_objects(item, schema, "", causes)
@@ -68,7 +69,7 @@ class CustomResourceStrategy(Strategy):
 
     def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
         """Check a changed status."""
-        schema = self._custom.schema.fields.get("status")
+        schema = compiled_schema(self._custom).root.fields.get("status")
         if schema is not None and "status" in item:
             old = before.get("status", NEW)
             Checker(causes, "status").check(item["status"], schema.source, old=old)

@@ -81,7 +81,7 @@ async def test_a_controller_waits_until_it_sees_what_it_created() -> None:
         return late[0]
 
     async with cluster(wrapped) as running:
-        pods = RangeRequest(range=KeyRange.prefix(PODS.root.encode()), count_only=True)
+        pods = RangeRequest(range=KeyRange.prefix(PODS.key_prefix.encode()), count_only=True)
 
         async def wait_for_pods(number: int) -> None:
             async with asyncio.timeout(30):
@@ -141,7 +141,7 @@ async def test_changes_of_many_pods_are_planned_for_together() -> None:
                 await settle()
         before = await settle()
         for entry in list(cache.entries()):
-            place = PODS.identity(entry.row.key)
+            place = PODS.parse_key(entry.row.key)
             status = WriteOptions(subresource="status")
             await resources.update(PODS, place, partial(with_phase, "Running"), status)
         assert await settle() - before < 10

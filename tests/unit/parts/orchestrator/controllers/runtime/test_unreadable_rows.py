@@ -66,13 +66,13 @@ async def test_a_watch_sees_no_deletion_until_the_row_is_deleted() -> None:
         pod, pods = await plane.create(sample("Pod", "web")), kind_named("Pod")
         everything = SelectionPredicate(pods)
         seen = int(pod["metadata"]["resourceVersion"])
-        watch = await plane.feeds.of(pods).open("", everything, seen)
+        watch = await plane.feeds.of(pods).subscribe("", everything, seen)
         await damage(plane, "Pod", "web")
         deleted, _ = await plane.resources.delete(pods, "default", "web", DeleteOptions())
         deletions: list[int] = []
         while not deletions:
             changes = await watch.next(30)
-            deletions = [c.revision for c in changes if c.seen_by(everything) == "DELETED"]
+            deletions = [c.revision for c in changes if c.type_for(everything) == "DELETED"]
         assert deletions == [int(deleted["metadata"]["resourceVersion"])]
 
 

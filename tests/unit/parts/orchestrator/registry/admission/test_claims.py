@@ -32,7 +32,7 @@ async def resources() -> AsyncIterator[Registry]:
     async with embedded() as store, asyncio.TaskGroup() as tasks:
         feeds, clock = WatchCaches(store), SystemClock()
         running = tasks.create_task(feeds.run())
-        made = Registry(store, clock, RandomIds(), known=Listers(store, feeds, clock))
+        made = Registry(store, clock, RandomIds(), listers=Listers(store, feeds, clock))
         namespace = {"metadata": {"name": "default"}}
         await made.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         for name, grows in (("fixed", False), ("growing", True)):

@@ -43,7 +43,7 @@ async def resources_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Reg
     async with embedded() as store, asyncio.TaskGroup() as tasks:
         feeds, clock = WatchCaches(store), SystemClock()
         running = tasks.create_task(feeds.run())
-        resources = Registry(store, clock, RandomIds(), known=Listers(store, feeds, clock))
+        resources = Registry(store, clock, RandomIds(), listers=Listers(store, feeds, clock))
         namespace = {"metadata": {"name": "default"}}
         await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
         configuration = {"metadata": {"name": "tested"}, "webhooks": list(hooks)}

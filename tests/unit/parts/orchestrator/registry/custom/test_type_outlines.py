@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from decube.parts.orchestrator.model.custom_types import CustomType
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.cel.protocol import TypeCheck
 from decube.parts.orchestrator.registry.cel.type_checker import type_faults
-from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType
 from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
 
 TEXT = {"type": "string"}

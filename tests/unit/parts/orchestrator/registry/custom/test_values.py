@@ -8,11 +8,13 @@ from typing import Any
 import msgspec
 import pytest
 
+from decube.parts.orchestrator.model.custom_types import CustomType, ScalePaths
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.schema.reading import Unknown
-from decube.parts.orchestrator.registry.custom.compiled_schema import CustomType, Scale
+from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.storage.rows import decode, encode, response_json
+from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
 
 PORT = {
     "type": "object",
@@ -50,22 +52,24 @@ SCHEMA = {"type": "object", "required": ["spec"], "properties": {"spec": SPEC}}
 WIDGETS = CustomType(
     "widgets.example.com",
     msgspec.Raw(msgspec.json.encode(SCHEMA)),
-    scale=Scale(".spec.replicas", ".status.replicas"),
+    scale=ScalePaths(".spec.replicas", ".status.replicas"),
 )
 
 
 def read(spec: Any) -> tuple[dict[str, Any], list[str]]:  # noqa: ANN401 - any JSON
     unknown = Unknown()
-    return WIDGETS.read({"spec": spec}, unknown), unknown.paths
+    return compiled_schema(WIDGETS).prune_and_default({"spec": spec}, unknown), unknown.paths
 
 
 def faults(spec: Any, before: Any = None) -> list[str]:  # noqa: ANN401 - any JSON
     causes = FieldErrors()
     item, _ = read(spec)
     if before is None:
-        WIDGETS.rules.validate_create(item, causes)
+        CustomResourceStrategy(WIDGETS).validate_create(item, causes)
     else:
-        WIDGETS.rules.validate_update(item, {"metadata": {}, "spec": before}, causes)
+        CustomResourceStrategy(WIDGETS).validate_update(
+            item, {"metadata": {}, "spec": before}, causes
+        )
     return [str(cause) for cause in causes]
 
 
@@ -179,7 +183,7 @@ def test_what_was_wrong_before_can_stay() -> None:
 def test_a_pattern_cannot_keep_the_server_busy() -> None:
     text = msgspec.json.encode({"type": "object", "properties": {"a": {"pattern": "(a|a)*$"}}})
     kind, causes = CustomType("a.b.c", msgspec.Raw(text)), FieldErrors()
-    kind.rules.validate_create({"metadata": {}, "a": "a" * 100_000 + "!"}, causes)
+    CustomResourceStrategy(kind).validate_create({"metadata": {}, "a": "a" * 100_000 + "!"}, causes)
     assert not causes
 
 

@@ -40,7 +40,7 @@ def check_node(request: AdmissionAttributes) -> None:
     user = request.client.user
     if user is None or not (node := node_of(user)):
         return
-    title = request.kind.title
+    title = request.kind.group_resource
     text = ""
     if title in ("nodes", "csinodes.storage.k8s.io", "leases.coordination.k8s.io"):
         if request.name != node:

@@ -49,7 +49,7 @@ _PATHS: Final[Mapping[str, tuple[str, ...]]] = {
     "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE),
 }
 """Where the objects of a kind have their pod."""
-SECURED: Final = frozenset({NAMESPACES.title, *_PATHS})
+SECURED: Final = frozenset({NAMESPACES.group_resource, *_PATHS})
 _EXISTING_MAX: Final = 3000
 _log = structlog.get_logger("decube.kubernetes")
 
@@ -100,7 +100,7 @@ async def check_pod_security(request: AdmissionAttributes, known: Listers) -> No
 def _check_pod(request: AdmissionAttributes, item: Object, labels: Mapping[str, str]) -> None:
     """Check the pod in an object by the labels of its namespace. Raises `Refused`."""
     is_pod = request.kind is PODS
-    for name in _PATHS[request.kind.title]:
+    for name in _PATHS[request.kind.group_resource]:
         item = item.get(name) or {"metadata": {}, "spec": {}}
     enforced, warned = _standard(labels, "enforce"), _standard(labels, "warn")
     if is_pod and (fault := enforced.fault(item)):

@@ -1,0 +1,63 @@
+"""The settings of one version of a CustomResourceDefinition, as plain data.
+
+`registry/custom` reads them from the definitions, and compiles the schema.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from functools import cached_property
+from typing import Any, Final
+
+import msgspec
+
+_PRESERVE_UNKNOWN_FIELDS: Final = b'{"x-kubernetes-preserve-unknown-fields":true}'
+
+
+class PrinterColumn(msgspec.Struct, frozen=True, rename="camel"):
+    """An entry of `additionalPrinterColumns`, for `kubectl get`."""
+
+    name: str
+    type: str
+    json_path: str
+    format: str = ""
+    description: str = ""
+    priority: int = 0
+
+
+class ScalePaths(msgspec.Struct, frozen=True, rename="camel"):
+    """The JSON paths from which the `scale` subresource of a custom resource is built."""
+
+    spec_replicas_path: str
+    status_replicas_path: str
+    label_selector_path: str = ""
+
+
+class ConversionWebhook(msgspec.Struct, frozen=True):
+    """The storage version of a definition, and its `spec.conversion.webhook`."""
+
+    storage_version: str
+    webhook: dict[str, Any]
+
+
+class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True, weakref=True):
+    """One served version of the CustomResourceDefinition that is named `definition`."""
+
+    definition: str
+    schema_json: msgspec.Raw = msgspec.Raw(_PRESERVE_UNKNOWN_FIELDS)
+    """The `openAPIV3Schema`, not decoded: most kinds of a large operator are never used."""
+    has_status: bool = False
+    """Whether the `status` subresource is enabled."""
+    scale: ScalePaths | None = None
+    columns: tuple[PrinterColumn, ...] = ()
+    selectable_fields: tuple[str, ...] = ()
+    """The fields that field selectors may use, such as `spec.color`."""
+    is_terminating: bool = False
+    conversion: ConversionWebhook | None = None
+    """None for the conversion strategy `None`, which only changes `apiVersion`."""
+    deprecation_warning: str = ""
+
+    @cached_property
+    def schema_digest(self) -> str:
+        """The SHA-256 hash of the schema."""
+        return hashlib.sha256(self.schema_json).hexdigest()
