@@ -9,7 +9,7 @@ import msgspec
 from decube.model.label_selector import LabelSelector
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.demands import Demand
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
 
 
 class BudgetSpec(msgspec.Struct, frozen=True):

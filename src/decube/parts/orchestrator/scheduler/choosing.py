@@ -7,12 +7,12 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.filters import Verdict, judge
+from decube.parts.orchestrator.scheduler.framework import Verdict, judge
 from decube.parts.orchestrator.scheduler.scores import scores
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cluster import Cluster
-    from decube.parts.orchestrator.scheduler.demands import Demand
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
 
 
 class Choice(NamedTuple):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections import Counter
 
-    from decube.parts.orchestrator.scheduler.filters import Verdict
+    from decube.parts.orchestrator.scheduler.framework import Verdict
     from decube.parts.orchestrator.scheduler.preemption import Preemption
 
 GROUP_INCOMPLETE: Final = "waiting for minCount pods from a gang to appear in scheduling queue"

@@ -11,9 +11,9 @@ from decube.parts.orchestrator.model.quantities import parse_quantity
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.scheduler.nodes import Flags, NodeTable
-    from decube.parts.orchestrator.scheduler.stored import Node
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, NodeTable
     from decube.parts.orchestrator.scheduler.stored_volumes import StorageCapacity, Topology
+    from decube.parts.orchestrator.scheduler.structs import Node
 
 
 def allowed(nodes: NodeTable, topologies: Iterable[Topology]) -> Flags:

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.filters import judge, lack_of
+from decube.parts.orchestrator.scheduler.framework import judge, lack_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.cluster import Cluster, Placed
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.filters import Verdict
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster, Placed
+    from decube.parts.orchestrator.scheduler.framework import Verdict
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
 
 _CANDIDATES_MAX: Final = 100
 """Enough for a good choice, and few enough for thousands of nodes."""

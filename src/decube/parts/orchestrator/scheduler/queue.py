@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.demands import Demand
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
     from decube.store.types import KeyValue
 
 _BACKOFF_S: Final = 1.0

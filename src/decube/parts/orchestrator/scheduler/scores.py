@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler import neighbours
+from decube.parts.orchestrator.scheduler.plugins import pod_affinity
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cluster import Cluster
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import Flags, Numbers
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, Numbers
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
 
 _BEST: Final = 100
 _TAINTS, _NODE_AFFINITY, _SPREADING, _NEIGHBOURS = 3, 2, 2, 2
@@ -25,10 +25,10 @@ def scores(cluster: Cluster, demand: Demand, feasible: Flags) -> Numbers:
         total += _TAINTS * (_BEST - _shares(taints, feasible))
     if demand.preferred_nodes:
         total += _NODE_AFFINITY * _shares(cluster.matching.preferred(demand), feasible)
-    crowding = neighbours.crowding(cluster, demand, feasible)
+    crowding = pod_affinity.crowding(cluster, demand, feasible)
     if crowding is not None:
         total += _SPREADING * _emptiness(*crowding)
-    liking = neighbours.neighbourhood(cluster, demand)
+    liking = pod_affinity.neighbourhood(cluster, demand)
     if liking is not None:
         low, high = liking[feasible].min(), liking[feasible].max()
         if high > low:

@@ -35,8 +35,8 @@ async def run_scheduler(
         for task in waiting:
             task.cancel()
     # By a thread, because it takes longer than other tasks should wait.
-    await asyncio.to_thread(import_module, "decube.parts.orchestrator.scheduler.running")
-    from decube.parts.orchestrator.scheduler.running import Scheduler  # noqa: PLC0415
+    await asyncio.to_thread(import_module, "decube.parts.orchestrator.scheduler.scheduler")
+    from decube.parts.orchestrator.scheduler.scheduler import Scheduler  # noqa: PLC0415
 
     await Scheduler(resources, feeds, clock, status).run()
 

@@ -6,7 +6,7 @@ import msgspec
 
 from decube.model.label_selector import LabelSelector
 from decube.parts.orchestrator.model.api import NodeSelector
-from decube.parts.orchestrator.scheduler.stored import Amounts, Owner
+from decube.parts.orchestrator.scheduler.structs import Amounts, Owner
 
 
 class _Part(msgspec.Struct, frozen=True, rename="camel"):

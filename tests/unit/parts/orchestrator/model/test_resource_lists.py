@@ -14,8 +14,8 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     resource_values,
 )
-from decube.parts.orchestrator.scheduler.demands import Demands
-from decube.parts.orchestrator.scheduler.stored import Pod
+from decube.parts.orchestrator.scheduler.pod_info import Demands
+from decube.parts.orchestrator.scheduler.structs import Pod
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, PodSpec

@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.scheduler.demands import Demands
+from decube.parts.orchestrator.scheduler.pod_info import Demands
 from decube.parts.orchestrator.scheduler.queue import Queue, Waiting
-from decube.parts.orchestrator.scheduler.stored import Pod
+from decube.parts.orchestrator.scheduler.structs import Pod
 from decube.store.types import KeyValue, Revision
 
 ROW = KeyValue(key=b"", value=b"", create_revision=Revision(1), mod_revision=Revision(1), version=1)

@@ -10,20 +10,20 @@ import numpy as np
 
 from decube.parts.orchestrator.model.resource_lists import POD_COUNT
 from decube.parts.orchestrator.scheduler.budgets import Budgets
-from decube.parts.orchestrator.scheduler.images import Images
-from decube.parts.orchestrator.scheduler.matching import Matching
-from decube.parts.orchestrator.scheduler.nodes import NodeTable
-from decube.parts.orchestrator.scheduler.room import Room
-from decube.parts.orchestrator.scheduler.tallies import Tallies
-from decube.parts.orchestrator.scheduler.volumes import Volumes
+from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
+from decube.parts.orchestrator.scheduler.cache.pod_counts import Tallies
+from decube.parts.orchestrator.scheduler.plugins.image_locality import Images
+from decube.parts.orchestrator.scheduler.plugins.node_affinity import Matching
+from decube.parts.orchestrator.scheduler.plugins.node_resources import Room
+from decube.parts.orchestrator.scheduler.plugins.volume_binding import Volumes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import Numbers
-    from decube.parts.orchestrator.scheduler.stored import Port
+    from decube.parts.orchestrator.scheduler.cache.node_table import Numbers
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
+    from decube.parts.orchestrator.scheduler.structs import Port
 
 _ROWS_KEPT: Final = 1000
 

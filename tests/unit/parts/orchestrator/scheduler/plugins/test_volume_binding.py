@@ -6,18 +6,19 @@ from typing import Any
 
 import msgspec
 import pytest
+from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE
 
+from decube.parts.orchestrator.scheduler.cache.cache import Cluster
 from decube.parts.orchestrator.scheduler.choosing import Chooser
-from decube.parts.orchestrator.scheduler.cluster import Cluster
-from decube.parts.orchestrator.scheduler.demands import Demand, Demands
 from decube.parts.orchestrator.scheduler.messages import explain_verdict
-from decube.parts.orchestrator.scheduler.stored import Node, Pod
+from decube.parts.orchestrator.scheduler.plugins.volume_binding import Provision
+from decube.parts.orchestrator.scheduler.pod_info import Demand, Demands
 from decube.parts.orchestrator.scheduler.stored_volumes import (
     PersistentVolume,
     PersistentVolumeClaim,
     StorageClass,
 )
-from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE, Provision
+from decube.parts.orchestrator.scheduler.structs import Node, Pod
 
 
 @pytest.fixture

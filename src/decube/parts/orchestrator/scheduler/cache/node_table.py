@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     resource_values,
 )
-from decube.parts.orchestrator.scheduler.stored import Node
+from decube.parts.orchestrator.scheduler.structs import Node
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

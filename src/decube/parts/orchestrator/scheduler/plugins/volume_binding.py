@@ -16,13 +16,13 @@ from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.scheduler.new_volumes import allowed, with_storage
-from decube.parts.orchestrator.scheduler.volume_uses import Known, VolumeUses
+from decube.parts.orchestrator.scheduler.plugins.volume_limits import Known, VolumeUses
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import Flags, NodeTable
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, NodeTable
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
     from decube.parts.orchestrator.scheduler.stored_volumes import (
         CsiDriver,
         CsiNode,

@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 from tests.support.slow_scheduler import REQUIRED
 from tests.support.stores import embedded
 from tests.support.waiting import WAIT_S_MAX
@@ -25,7 +26,6 @@ from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row
-from decube.parts.orchestrator.scheduler.demands import GROUP_LABEL, GROUP_SIZE_LABEL
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE
 

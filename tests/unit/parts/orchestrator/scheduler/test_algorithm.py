@@ -7,12 +7,12 @@ from typing import Any
 import msgspec
 import pytest
 
+from decube.parts.orchestrator.scheduler.algorithm import Decisions
 from decube.parts.orchestrator.scheduler.budgets import Budget
-from decube.parts.orchestrator.scheduler.cluster import Cluster, Placed
-from decube.parts.orchestrator.scheduler.demands import GROUP_LABEL, GROUP_SIZE_LABEL, Demands
+from decube.parts.orchestrator.scheduler.cache.cache import Cluster, Placed
+from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL, Demands
 from decube.parts.orchestrator.scheduler.queue import Waiting
-from decube.parts.orchestrator.scheduler.rounds import Decisions
-from decube.parts.orchestrator.scheduler.stored import Node, Pod
+from decube.parts.orchestrator.scheduler.structs import Node, Pod
 from decube.store.types import KeyValue, Revision
 
 ROW = KeyValue(key=b"", value=b"", create_revision=Revision(1), mod_revision=Revision(1), version=1)

@@ -24,19 +24,15 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     resource_values,
 )
-from decube.parts.orchestrator.scheduler.stored import Spread
+from decube.parts.orchestrator.scheduler.structs import Spread
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.model.label_selector import LabelSelector
     from decube.parts.orchestrator.model.api import PreferredSchedulingTerm, Toleration
-    from decube.parts.orchestrator.scheduler.stored import (
-        Pod,
-        PodSpec,
-        PodTerm,
-    )
-    from decube.parts.orchestrator.scheduler.stored import Port as HostPort
+    from decube.parts.orchestrator.scheduler.structs import Pod, PodSpec, PodTerm
+    from decube.parts.orchestrator.scheduler.structs import Port as HostPort
 
 HOSTNAME: Final = "kubernetes.io/hostname"
 GROUP_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/name"

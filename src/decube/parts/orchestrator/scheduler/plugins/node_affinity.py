@@ -16,9 +16,9 @@ from decube.parts.orchestrator.model.taints import find_toleration, untolerated_
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import Flags, NodeTable, Numbers
-    from decube.parts.orchestrator.scheduler.stored import Node
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, NodeTable, Numbers
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
+    from decube.parts.orchestrator.scheduler.structs import Node
 
 
 class Matching:

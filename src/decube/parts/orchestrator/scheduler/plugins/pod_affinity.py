@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.demands import HOSTNAME
-from decube.parts.orchestrator.scheduler.nodes import in_domain
+from decube.parts.orchestrator.scheduler.cache.node_table import in_domain
+from decube.parts.orchestrator.scheduler.pod_info import HOSTNAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.scheduler.cluster import Cluster
-    from decube.parts.orchestrator.scheduler.demands import Demand, Spreading
-    from decube.parts.orchestrator.scheduler.nodes import Flags, Numbers
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, Numbers
+    from decube.parts.orchestrator.scheduler.pod_info import Demand, Spreading
 
 
 def far_from_wanted(cluster: Cluster, demand: Demand) -> Flags:

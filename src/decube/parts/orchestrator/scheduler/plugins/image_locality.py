@@ -8,8 +8,8 @@ from weakref import WeakKeyDictionary
 import numpy as np
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import NodeTable, Numbers
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, Numbers
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
 
 _MIB: Final = 1024 * 1024
 _SMALLEST: Final = 23 * _MIB

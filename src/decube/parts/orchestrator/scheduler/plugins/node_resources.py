@@ -15,9 +15,9 @@ import numpy as np
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cluster import Cluster
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import Flags, Numbers
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, Numbers
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
 
 _BEST: Final = 100
 

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, BatchUpdate
 from decube.parts.orchestrator.registry.binding import binding_conflict, bound_pod
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.scheduler.following import SCHEDULER
+from decube.parts.orchestrator.scheduler.event_handlers import SCHEDULER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.events import EventRecorder
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.scheduler.algorithm import Failure
+    from decube.parts.orchestrator.scheduler.plugins.volume_binding import Provision
     from decube.parts.orchestrator.scheduler.queue import Waiting
-    from decube.parts.orchestrator.scheduler.rounds import Failure
-    from decube.parts.orchestrator.scheduler.volumes import Provision
 
 _log = structlog.get_logger("decube.scheduler")
 

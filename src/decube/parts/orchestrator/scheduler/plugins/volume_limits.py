@@ -10,8 +10,8 @@ import numpy as np
 if TYPE_CHECKING:
     from collections.abc import Container, Mapping
 
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import Flags, NodeTable
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, NodeTable
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
     from decube.parts.orchestrator.scheduler.stored_volumes import (
         CsiNode,
         PersistentVolume,

@@ -12,15 +12,15 @@ import numpy as np
 
 from decube.parts.orchestrator.model.resource_lists import POD_COUNT
 from decube.parts.orchestrator.model.taints import TAINT_UNSCHEDULABLE, find_toleration
-from decube.parts.orchestrator.scheduler import neighbours
-from decube.parts.orchestrator.scheduler.cluster import key_of
+from decube.parts.orchestrator.scheduler.cache.cache import key_of
+from decube.parts.orchestrator.scheduler.plugins import pod_affinity
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.scheduler.cluster import Cluster
-    from decube.parts.orchestrator.scheduler.demands import Demand
-    from decube.parts.orchestrator.scheduler.nodes import Flags
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
+    from decube.parts.orchestrator.scheduler.cache.node_table import Flags
+    from decube.parts.orchestrator.scheduler.pod_info import Demand
 
 _ANY_ADDRESS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
 
@@ -120,18 +120,18 @@ def _refusals(cluster: Cluster, demand: Demand) -> Iterator[tuple[Refusal, ...]]
         yield tuple(_final(reason, nodes) for reason, nodes in refused.items())
     if demand.strict_spreads:
         reason = "node(s) didn't match pod topology spread constraints"
-        unlabelled, uneven = neighbours.uneven(cluster, demand)
+        unlabelled, uneven = pod_affinity.uneven(cluster, demand)
         yield (
             _final(f"{reason} (missing required label)", unlabelled),
             Refusal(reason, uneven),
         )
     if demand.near:
-        nodes = neighbours.far_from_wanted(cluster, demand)
+        nodes = pod_affinity.far_from_wanted(cluster, demand)
         yield (_final("node(s) didn't match pod affinity rules", nodes),)
     if demand.apart:
-        nodes = neighbours.near_unwanted(cluster, demand)
+        nodes = pod_affinity.near_unwanted(cluster, demand)
         yield (Refusal("node(s) didn't match pod anti-affinity rules", nodes),)
-    nodes = neighbours.near_unwilling(cluster, demand)
+    nodes = pod_affinity.near_unwilling(cluster, demand)
     yield (Refusal("node(s) didn't satisfy existing pods anti-affinity rules", nodes),)
 
 

@@ -13,11 +13,11 @@ from decube.kit.portions import in_portions
 from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
-from decube.parts.orchestrator.scheduler.cluster import Cluster
-from decube.parts.orchestrator.scheduler.following import KINDS, SCHEDULER, Follower
+from decube.parts.orchestrator.scheduler.algorithm import Decisions, Failure, Round
+from decube.parts.orchestrator.scheduler.binding import Writer
+from decube.parts.orchestrator.scheduler.cache.cache import Cluster
+from decube.parts.orchestrator.scheduler.event_handlers import KINDS, SCHEDULER, Follower
 from decube.parts.orchestrator.scheduler.queue import Queue
-from decube.parts.orchestrator.scheduler.rounds import Decisions, Failure, Round
-from decube.parts.orchestrator.scheduler.writing import Writer
 from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:

@@ -20,10 +20,9 @@ from decube.parts.orchestrator.model.kinds import (
     STORAGE_CLASSES,
 )
 from decube.parts.orchestrator.scheduler.budgets import Budget
-from decube.parts.orchestrator.scheduler.cluster import Placed
-from decube.parts.orchestrator.scheduler.demands import Demands
+from decube.parts.orchestrator.scheduler.cache.cache import Placed
+from decube.parts.orchestrator.scheduler.pod_info import Demands
 from decube.parts.orchestrator.scheduler.queue import Waiting
-from decube.parts.orchestrator.scheduler.stored import Node, Pod
 from decube.parts.orchestrator.scheduler.stored_volumes import (
     CsiDriver,
     CsiNode,
@@ -32,12 +31,13 @@ from decube.parts.orchestrator.scheduler.stored_volumes import (
     StorageCapacity,
     StorageClass,
 )
+from decube.parts.orchestrator.scheduler.structs import Node, Pod
 from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.cluster import Cluster
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
     from decube.parts.orchestrator.scheduler.queue import Queue
     from decube.store.types import KeyValue
 

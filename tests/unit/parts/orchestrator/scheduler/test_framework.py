@@ -11,10 +11,10 @@ import msgspec
 import pytest
 from tests.support.slow_scheduler import HOSTNAME, PREFERRED, REQUIRED, ZONE, Object, SlowCluster
 
+from decube.parts.orchestrator.scheduler.cache.cache import Cluster, Placed
 from decube.parts.orchestrator.scheduler.choosing import Chooser
-from decube.parts.orchestrator.scheduler.cluster import Cluster, Placed
-from decube.parts.orchestrator.scheduler.demands import Demands
-from decube.parts.orchestrator.scheduler.stored import Node, Pod
+from decube.parts.orchestrator.scheduler.pod_info import Demands
+from decube.parts.orchestrator.scheduler.structs import Node, Pod
 
 
 def random_node(random: Random, number: int) -> Object:

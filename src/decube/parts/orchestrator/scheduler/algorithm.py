@@ -13,16 +13,16 @@ import msgspec
 
 from decube.model.selector import Selector
 from decube.parts.orchestrator.scheduler import messages
+from decube.parts.orchestrator.scheduler.cache.cache import Placed
 from decube.parts.orchestrator.scheduler.choosing import Chooser
-from decube.parts.orchestrator.scheduler.cluster import Placed
-from decube.parts.orchestrator.scheduler.demands import GROUP_LABEL, Peers
+from decube.parts.orchestrator.scheduler.plugins.volume_binding import Provision
+from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, Peers
 from decube.parts.orchestrator.scheduler.preemption import Victims, preempt
 from decube.parts.orchestrator.scheduler.queue import Waiting
-from decube.parts.orchestrator.scheduler.volumes import Provision
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
     from decube.parts.orchestrator.scheduler.choosing import Choice
-    from decube.parts.orchestrator.scheduler.cluster import Cluster
 
 
 class Failure(msgspec.Struct):

@@ -7,12 +7,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from decube.parts.orchestrator.scheduler.cluster import Cluster, Placed
-from decube.parts.orchestrator.scheduler.demands import Demand, Demands
-from decube.parts.orchestrator.scheduler.filters import judge
+from decube.parts.orchestrator.scheduler.cache.cache import Cluster, Placed
+from decube.parts.orchestrator.scheduler.framework import judge
 from decube.parts.orchestrator.scheduler.messages import explain_verdict
+from decube.parts.orchestrator.scheduler.pod_info import Demand, Demands
 from decube.parts.orchestrator.scheduler.preemption import preempt
-from decube.parts.orchestrator.scheduler.stored import Node, Pod
 from decube.parts.orchestrator.scheduler.stored_volumes import (
     CsiDriver,
     CsiNode,
@@ -21,6 +20,7 @@ from decube.parts.orchestrator.scheduler.stored_volumes import (
     StorageCapacity,
     StorageClass,
 )
+from decube.parts.orchestrator.scheduler.structs import Node, Pod
 
 DRIVER = "disks.example.com"
 DEMANDS = Demands()

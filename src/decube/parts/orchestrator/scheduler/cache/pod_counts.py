@@ -14,8 +14,8 @@ import numpy as np
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.scheduler.demands import Demand, Near, Peers
-    from decube.parts.orchestrator.scheduler.nodes import NodeTable, Numbers
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, Numbers
+    from decube.parts.orchestrator.scheduler.pod_info import Demand, Near, Peers
 
 _SETS_MAX: Final = 1000
 Wish = tuple[str, "Near"]

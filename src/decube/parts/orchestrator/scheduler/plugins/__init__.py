@@ -1,0 +1,1 @@
+"""The filter and score plugins, named after those of kube-scheduler."""
