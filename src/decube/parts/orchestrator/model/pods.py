@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     )
 
 TERMINAL_PHASES: Final = ("Succeeded", "Failed")
+DEFAULT_SCHEDULER: Final = "default-scheduler"
 SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
 """The lowest priority of critical pods, which a kubelet neither rejects nor evicts."""
 

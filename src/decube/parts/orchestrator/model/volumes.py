@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
         CSIDriver,
         CSIPersistentVolumeSource,
+        ObjectReference,
         PersistentVolume,
         PersistentVolumeClaim,
         PersistentVolumeSpec,
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 STORAGE_PROVISIONER: Final = "volume.kubernetes.io/storage-provisioner"
 SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
+BIND_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
+BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
+NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 BETA_STORAGE_CLASS: Final = "volume.beta.kubernetes.io/storage-class"
 """The deprecated annotation that takes precedence over `spec.storageClassName`."""
 LOCAL_PROVISIONER: Final = "decube.io/local"
@@ -46,6 +50,17 @@ def is_bound_to(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
     """
     reference = volume["spec"].get("claimRef") or {}
     return reference.get("uid") == uid_of(claim)
+
+
+def claim_reference(claim: PersistentVolumeClaim) -> ObjectReference:
+    """Return the `claimRef` that binds a volume to a claim."""
+    return {
+        "kind": "PersistentVolumeClaim",
+        "apiVersion": "v1",
+        "namespace": namespace_of(claim),
+        "name": name_of(claim),
+        "uid": uid_of(claim),
+    }
 
 
 def ephemeral_claim_name(pod_name: str, volume_name: str) -> str:
@@ -79,13 +94,7 @@ def provisioned_volume(
             "accessModes": spec["accessModes"],
             "storageClassName": spec.get("storageClassName", ""),
             "persistentVolumeReclaimPolicy": "Delete",
-            "claimRef": {
-                "apiVersion": "v1",
-                "kind": "PersistentVolumeClaim",
-                "namespace": namespace_of(claim),
-                "name": name_of(claim),
-                "uid": uid_of(claim),
-            },
+            "claimRef": claim_reference(claim),
             **source,
         },
     }

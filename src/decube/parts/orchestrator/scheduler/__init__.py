@@ -1,4 +1,9 @@
-"""Chooses nodes for pods, by the rules of kube-scheduler.
+"""Assigns pods to nodes by the rules of kube-scheduler.
 
-Only `start.py` may be imported by the rest of the program: everything else needs NumPy.
+    watch caches -> event_handlers -> queue -> algorithm -> binding -> registry
+                          |                       |
+                          v                       v
+                        cache   <-   plugins <- framework, preemption
+
+`scheduler.py` runs this loop. Other components import only `start.py`: the rest needs NumPy.
 """

@@ -1,132 +1,162 @@
-"""Decides about some waiting pods at once, in memory. Writes nothing.
+"""The scheduling cycle for a pod or a pod group. It changes the cache, and writes nothing.
 
-A pod that gets a node is counted there at once, so the next one sees it. Pods of a group get nodes
-only if enough of them fit. A pod for which others have to leave is counted on their node, so that
-no other pod takes the room.
+A pod that gets a node is added to the cache at once, so that the next pod sees it. A preemptor is
+added on its nominated node, so that no other pod takes the room that its victims free.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-import msgspec
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.model.selector import Selector
-from decube.parts.orchestrator.scheduler import messages
-from decube.parts.orchestrator.scheduler.cache.cache import Placed
-from decube.parts.orchestrator.scheduler.choosing import Chooser
-from decube.parts.orchestrator.scheduler.plugins.volume_binding import Provision
-from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, Peers
-from decube.parts.orchestrator.scheduler.preemption import Victims, preempt
-from decube.parts.orchestrator.scheduler.queue import Waiting
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod
+from decube.parts.orchestrator.scheduler.framework import NO_NODES, Framework
+from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, PodSelector
+from decube.parts.orchestrator.scheduler.preemption import preempt
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
-    from decube.parts.orchestrator.scheduler.choosing import Choice
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.model.metadata import ObjectKey
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.framework import Diagnosis
+    from decube.parts.orchestrator.scheduler.plugins.volume_binding import ClaimBinding
+    from decube.parts.orchestrator.scheduler.queue import QueuedPod
+
+_GROUP_INCOMPLETE: Final = "waiting for minCount pods from a gang to appear in scheduling queue"
+_POLICY_NEVER: Final = "preemption: not eligible due to preemptionPolicy=Never."
+_VICTIMS_TERMINATING: Final = (
+    "preemption: not eligible due to a terminating pod on the nominated node."
+)
 
 
-class Failure(msgspec.Struct):
-    """A pod without a node. The victims should leave the nominated one for it."""
+class PodBinding(NamedTuple):
+    """A pod and the node to bind it to."""
 
-    pod: Waiting
+    pod: QueuedPod
+    node: str
+
+
+class DelayedBinding(NamedTuple):
+    """A pod that has a node, but cannot be bound to it before its claims are bound."""
+
+    pod: QueuedPod
+    node: str
+    claims: list[ClaimBinding]
+
+
+class SchedulingFailure(NamedTuple):
+    """An unschedulable pod. If preemption can help, the node to nominate and the pods to evict."""
+
+    pod: QueuedPod
     message: str
-    nominated: str = ""
-    victims: Victims = []
+    nominated_node: str = ""
+    victims: Sequence[tuple[ObjectKey, AssignedPod]] = ()
 
 
-class Round(msgspec.Struct):
-    """Pods with their new nodes, those that wait there for volumes, and those without a node."""
+@dataclass(slots=True)
+class SchedulingPlan:
+    """The outcome of scheduling some pods, which the `Binder` writes."""
 
-    bindings: list[tuple[Waiting, str]] = []
-    waiting: list[tuple[Waiting, str, list[Provision]]] = []
-    failures: list[Failure] = []
+    bindings: list[PodBinding] = field(default_factory=list)
+    delayed: list[DelayedBinding] = field(default_factory=list)
+    failures: list[SchedulingFailure] = field(default_factory=list)
 
-    def add(self, other: Round) -> None:
-        """Add the pods of another round."""
-        self.bindings += other.bindings
-        self.waiting += other.waiting
-        self.failures += other.failures
+    def extend(self, plan: SchedulingPlan) -> None:
+        """Append the outcomes of another plan."""
+        self.bindings += plan.bindings
+        self.delayed += plan.delayed
+        self.failures += plan.failures
 
 
-class Decisions:
-    """Decides with the state of a cluster."""
+class SchedulingAlgorithm:
+    """Picks nodes for pods and pod groups, and falls back to preemption for single pods."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
-        self._chooser = Chooser(cluster)
+    def __init__(self, cache: SchedulerCache) -> None:
+        self._cache = cache
+        self._framework = Framework(cache)
 
-    def one(self, pod: Waiting) -> Round:
-        """Decide about one pod. What was reserved for it is free while it is compared."""
-        cluster = self._cluster
-        reserved = cluster.remove(pod.place)
-        found = self._one(pod, reserved)
-        placed = cluster.pods.get(pod.place)
-        if reserved is not None and placed is not None and placed.node == reserved.node:
-            cluster.freed -= 1
-        return found
+    def schedule_one(self, pod: QueuedPod) -> SchedulingPlan:
+        """Schedule one pod. A node that was reserved for it earlier competes like any other."""
+        cache = self._cache
+        reservation = cache.remove_pod(pod.key)
+        plan = self._schedule_one(pod, reservation)
+        assigned = cache.pods.get(pod.key)
+        if reservation is not None and assigned is not None and assigned.node == reservation.node:
+            cache.removals -= 1  # Nothing was freed.
+        return plan
 
-    def _one(self, pod: Waiting, reserved: Placed | None) -> Round:
-        cluster = self._cluster
-        choice = self._chooser.choose(pod.demand)
-        if choice.node:
-            cluster.place(pod.place, Placed(pod.demand, choice.node, pod.uid))
-            if provisions := cluster.volumes.provisions(pod.demand, choice.node):
-                return Round(waiting=[(pod, choice.node, provisions)])
-            return Round(bindings=[(pod, choice.node)])
-        if not cluster.nodes.count:
-            return Round(failures=[Failure(pod, messages.NO_NODES)])
-        return Round(failures=[self._preempt(pod, choice, reserved)])
+    def schedule_group(self, pods: list[QueuedPod]) -> SchedulingPlan:
+        """Gang-schedule the pending pods of a group: enough to reach its minimum size, or none.
 
-    def _preempt(self, pod: Waiting, choice: Choice, reserved: Placed | None) -> Failure:
-        """Return why a pod has no node, and which other pods have to leave one."""
-        cluster, count = self._cluster, self._cluster.nodes.count
-        reasons = messages.explain_verdict(count, choice.verdict)
-        if reserved is not None and any(
-            one.demand.is_terminating and one.priority < reserved.priority
-            for one in cluster.on_node.get(reserved.node, {}).values()
-        ):
-            cluster.place(pod.place, reserved)
-            return Failure(pod, f"{reasons} {messages.VICTIMS_LEAVING}", reserved.node)
-        if pod.demand.spec.preemption_policy == "Never":
-            return Failure(pod, f"{reasons} {messages.NEVER}")
-        found = preempt(cluster, pod.demand, choice.verdict)
-        if found.node:
-            cluster.place(pod.place, Placed(pod.demand, found.node, pod.uid))
-        text = f"{reasons} {messages.explain_preemption(count, found)}"
-        return Failure(pod, text, found.node, found.victims)
-
-    def group(self, pods: list[Waiting]) -> Round:
-        """Decide about all waiting pods of a group, of which others may have nodes already.
-
-        A group pushes no other pods out. If some of its pods wait for volumes, all do.
+        A group never preempts. If some of its pods wait for volumes, all do.
         """
-        cluster, demand = self._cluster, pods[0].demand
+        cache, info = self._cache, pods[0].info
         for pod in pods:
-            cluster.remove(pod.place)
-        label = Selector.equal_to({GROUP_LABEL: demand.group})
-        placed = cluster.tallies.peers(Peers(label, frozenset((demand.namespace,)))).sum()
-        missing = demand.group_size - int(placed)
+            cache.remove_pod(pod.key)
+        label = Selector.equal_to({GROUP_LABEL: info.group})
+        assigned = cache.pod_counts.matching(PodSelector(label, frozenset((info.namespace,)))).sum()
+        missing = info.group_size - int(assigned)
         if len(pods) < missing:
-            return Round(failures=[Failure(pod, messages.GROUP_INCOMPLETE) for pod in pods])
-        found = Round()
+            return failure_plan(pods, _GROUP_INCOMPLETE)
+        plan = SchedulingPlan()
         for pod in pods:
-            choice = self._chooser.choose(pod.demand)
-            if choice.node:
-                cluster.place(pod.place, Placed(pod.demand, choice.node, pod.uid))
-                found.bindings.append((pod, choice.node))
+            node, diagnosis = self._framework.schedule_pod(pod.info)
+            if node:
+                self._reserve(pod, node)
+                plan.bindings.append(PodBinding(pod, node))
             else:
-                text = messages.explain_verdict(cluster.nodes.count, choice.verdict)
-                found.failures.append(Failure(pod, text))
-        if len(found.bindings) < missing:
-            before = cluster.freed
-            for pod, _ in found.bindings:
-                cluster.remove(pod.place)
-            cluster.freed = before
-            return Round(failures=[Failure(pod, found.failures[0].message) for pod in pods])
-        provisions = [
-            (pod, node, cluster.volumes.provisions(pod.demand, node))
-            for pod, node in found.bindings
+                plan.failures.append(SchedulingFailure(pod, diagnosis.message(cache.nodes.count)))
+        if len(plan.bindings) < missing:
+            removals = cache.removals
+            for pod, _ in plan.bindings:
+                cache.remove_pod(pod.key)
+            cache.removals = removals  # Nothing was freed.
+            return failure_plan(pods, plan.failures[0].message)
+        claims_to_bind = self._framework.volume_binding.claims_to_bind
+        delayed = [
+            DelayedBinding(pod, node, claims_to_bind(pod.info, node)) for pod, node in plan.bindings
         ]
-        if any(needed for _, _, needed in provisions):
-            return Round(waiting=provisions, failures=found.failures)
-        return found
+        if any(binding.claims for binding in delayed):
+            return SchedulingPlan(delayed=delayed, failures=plan.failures)
+        return plan
+
+    def _schedule_one(self, pod: QueuedPod, reservation: AssignedPod | None) -> SchedulingPlan:
+        node, diagnosis = self._framework.schedule_pod(pod.info)
+        if node:
+            self._reserve(pod, node)
+            if claims := self._framework.volume_binding.claims_to_bind(pod.info, node):
+                return SchedulingPlan(delayed=[DelayedBinding(pod, node, claims)])
+            return SchedulingPlan(bindings=[PodBinding(pod, node)])
+        if not self._cache.nodes.count:
+            return failure_plan([pod], NO_NODES)
+        return SchedulingPlan(failures=[self._post_filter(pod, diagnosis, reservation)])
+
+    def _post_filter(
+        self, pod: QueuedPod, diagnosis: Diagnosis, reservation: AssignedPod | None
+    ) -> SchedulingFailure:
+        """Try preemption for a pod that fits nowhere, unless its victims are terminating."""
+        cache, node_count = self._cache, self._cache.nodes.count
+        message = diagnosis.message(node_count)
+        if reservation is not None and any(
+            neighbor.info.is_terminating and neighbor.priority < reservation.priority
+            for neighbor in cache.pods_by_node.get(reservation.node, {}).values()
+        ):
+            cache.add_pod(pod.key, reservation)
+            return SchedulingFailure(pod, f"{message} {_VICTIMS_TERMINATING}", reservation.node)
+        if pod.info.spec.preemption_policy == "Never":
+            return SchedulingFailure(pod, f"{message} {_POLICY_NEVER}")
+        preemption = preempt(self._framework, pod.info, diagnosis)
+        if preemption.node:
+            self._reserve(pod, preemption.node)
+        message = f"{message} {preemption.message(node_count)}"
+        return SchedulingFailure(pod, message, preemption.node, preemption.victims)
+
+    def _reserve(self, pod: QueuedPod, node: str) -> None:
+        self._cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid))
+
+
+def failure_plan(pods: list[QueuedPod], message: str) -> SchedulingPlan:
+    """Return a plan in which all the pods are unschedulable, with the same message."""
+    return SchedulingPlan(failures=[SchedulingFailure(pod, message) for pod in pods])

@@ -1,8 +1,8 @@
-"""Writes what the scheduler decided: nodes of pods, why others have none, and who has to leave."""
+"""Writes a scheduling plan: binds pods and claims, reports failures, and deletes victims."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -12,176 +12,194 @@ from decube.parts.orchestrator.events import EventRecord, InvolvedObject
 from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from decube.parts.orchestrator.model.volumes import SELECTED_NODE
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
+from decube.parts.orchestrator.model.volumes import (
+    BOUND_BY_CONTROLLER,
+    SELECTED_NODE,
+    claim_reference,
+)
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, BatchUpdate
 from decube.parts.orchestrator.registry.binding import binding_conflict, bound_pod
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.scheduler.event_handlers import SCHEDULER
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Sequence
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.events import EventRecorder
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.model.api import (
+        ObjectMeta,
+        PersistentVolume,
+        PersistentVolumeClaim,
+        Pod,
+        PodCondition,
+        PodStatus,
+    )
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.scheduler.algorithm import Failure
-    from decube.parts.orchestrator.scheduler.plugins.volume_binding import Provision
-    from decube.parts.orchestrator.scheduler.queue import Waiting
+    from decube.parts.orchestrator.scheduler.algorithm import (
+        DelayedBinding,
+        PodBinding,
+        SchedulingFailure,
+    )
 
 _log = structlog.get_logger("decube.scheduler")
 
 
-class Writer:
-    """Writes decisions. An error of the store is logged: the pods are tried again later."""
+class Binder:
+    """Writes the scheduler's decisions. Store errors are only logged: the pods are retried."""
 
-    def __init__(self, resources: Registry, clock: Clock, events: EventRecorder) -> None:
-        self._resources = resources
+    def __init__(self, registry: Registry, clock: Clock, recorder: EventRecorder) -> None:
+        self._registry = registry
         self._clock = clock
-        self._events = events
+        self._recorder = recorder
 
-    async def bind(
-        self, bindings: Sequence[tuple[Waiting, str]], *, together: bool = False
-    ) -> list[int]:
-        """Assign pods to nodes. Returns the revision of each write, 0 for those that failed."""
+    async def bind_pods(self, bindings: Sequence[PodBinding], *, atomic: bool = False) -> list[int]:
+        """Set `spec.nodeName` of pods. Return the revision of each write, 0 if it failed."""
         now = rfc3339(self._clock.now())
-        updates = [BatchUpdate(pod.row, _assignment(pod, node, now)) for pod, node in bindings]
-        # A larger group needs several transactions.
-        together = together and len(updates) <= BATCH_SIZE_MAX
+        updates = [_binding_update(binding, now) for binding in bindings]
+        together = atomic and len(updates) <= BATCH_SIZE_MAX  # The limit of one transaction.
         try:
-            revisions = await self._resources.update_many(PODS, updates, atomic=together)
+            revisions = await self._registry.update_many(PODS, updates, atomic=together)
         except (StatusError, DecubeError) as error:
-            _log.warning("pods could not be bound", number=len(updates), error=str(error))
+            _log.warning("failed to bind pods", count=len(updates), error=str(error))
             return [0] * len(updates)
         for (pod, node), revision in zip(bindings, revisions, strict=True):
             if revision:
-                text = f"Successfully assigned {'/'.join(pod.place)} to {node}"
-                about = reference(pod.place, pod.uid)
-                self._events.record(EventRecord(about, "Scheduled", text, "Binding"))
+                message = f"Successfully assigned {'/'.join(pod.key)} to {node}"
+                involved = _involved_pod(pod.key, pod.uid)
+                self._recorder.record(EventRecord(involved, "Scheduled", message, "Binding"))
         return revisions
 
-    async def explain(self, failures: Sequence[Failure]) -> None:
-        """Note in pods why they have no node, and delete those that have to leave."""
+    async def bind_claims(self, delayed: Sequence[DelayedBinding]) -> None:
+        """Start the binding or provisioning of pods' claims, like `BindPodVolumes`."""
+        for pod, node, claims in delayed:
+            for claim, volume in claims:
+                claim_key = pod.key[0], claim
+                try:
+                    if volume:
+                        await self._prebind_volume(volume, claim_key)
+                    else:
+                        await self._request_provisioning(claim_key, node)
+                except (StatusError, DecubeError) as error:
+                    _log.warning(
+                        "failed to bind a claim", claim=claim, volume=volume, error=str(error)
+                    )
+
+    async def handle_failures(self, failures: Sequence[SchedulingFailure]) -> None:
+        """Record why pods are unschedulable, and delete their preemption victims."""
         now, updates = rfc3339(self._clock.now()), []
         for failure in failures:
-            pod = failure.pod
-            about = reference(pod.place, pod.uid)
-            text = failure.message
-            self._events.record(
-                EventRecord(about, "FailedScheduling", text, "Scheduling", "Warning")
+            pod, message = failure.pod, failure.message
+            involved = _involved_pod(pod.key, pod.uid)
+            self._recorder.record(
+                EventRecord(involved, "FailedScheduling", message, "Scheduling", "Warning")
             )
-            if failure.message != pod.message:
-                pod.message = failure.message
-                updates.append(BatchUpdate(pod.row, _explanation(failure, now)))
+            if message != pod.message:
+                pod.message = message
+                updates.append(_unschedulable_update(failure, now))
         try:
-            await self._resources.update_many(PODS, updates)
+            await self._registry.update_many(PODS, updates)
             for failure in failures:
-                for place, victim in failure.victims:
-                    if not victim.demand.is_terminating:
-                        await self._preempt(failure, place, victim.uid)
+                for key, victim in failure.victims:
+                    if not victim.info.is_terminating:
+                        await self._delete_victim(failure, key, victim.uid)
         except (StatusError, DecubeError) as error:
-            _log.warning("the state of waiting pods could not be written", error=str(error))
+            _log.warning("failed to update the status of unschedulable pods", error=str(error))
 
-    async def provision(self, waiting: Sequence[tuple[Waiting, str, Sequence[Provision]]]) -> None:
-        """Let the claims of pods be bound for the nodes where the pods will be."""
-        for pod, node, provisions in waiting:
-            for one in provisions:
-                try:
-                    await self._provision(pod.place[0], node, one)
-                except (StatusError, DecubeError) as error:
-                    text = "a claim could not be bound"
-                    _log.warning(text, claim=one.claim, volume=one.volume, error=str(error))
+    async def _request_provisioning(self, claim_key: ObjectKey, node: str) -> None:
+        """Annotate a claim with the selected node, for its provisioner."""
 
-    async def _provision(self, namespace: str, node: str, provision: Provision) -> None:
-        place = (namespace, provision.claim)
-        if not provision.volume:
-            selected = {SELECTED_NODE: node}
-            await self._resources.update(
-                PERSISTENT_VOLUME_CLAIMS,
-                place,
-                lambda claim: _annotated(claim, selected),
-                WriteOptions(),
-            )
-            return
-        claim = await self._resources.get(PERSISTENT_VOLUME_CLAIMS, *place)
-        reference = {
-            "kind": "PersistentVolumeClaim",
-            "apiVersion": "v1",
-            "namespace": namespace,
-            "name": provision.claim,
-            "uid": claim["metadata"]["uid"],
-        }
+        def annotate(claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
+            return {**claim, "metadata": _annotated_metadata(claim, SELECTED_NODE, node)}
 
-        def take(volume: Object) -> Object:
+        await self._registry.update(PERSISTENT_VOLUME_CLAIMS, claim_key, annotate, WriteOptions())
+
+    async def _prebind_volume(self, name: str, claim_key: ObjectKey) -> None:
+        """Set the `claimRef` of a free volume. The volume controller completes the binding."""
+        reference = claim_reference(await self._registry.get(PERSISTENT_VOLUME_CLAIMS, *claim_key))
+
+        def prebind(volume: PersistentVolume) -> PersistentVolume:
             if volume["spec"].get("claimRef"):
                 return volume
-            volume = _annotated(volume, {"pv.kubernetes.io/bound-by-controller": "yes"})
-            return {**volume, "spec": {**volume["spec"], "claimRef": reference}}
+            metadata = _annotated_metadata(volume, BOUND_BY_CONTROLLER, "yes")
+            return {
+                **volume,
+                "metadata": metadata,
+                "spec": {**volume["spec"], "claimRef": reference},
+            }
 
-        await self._resources.update(
-            PERSISTENT_VOLUMES, ("", provision.volume), take, WriteOptions()
-        )
+        await self._registry.update(PERSISTENT_VOLUMES, ("", name), prebind, WriteOptions())
 
-    async def _preempt(self, failure: Failure, place: ObjectKey, uid: str) -> None:
-        """Delete a pod to make room for another."""
-        now, name = rfc3339(self._clock.now()), "/".join(place)
-        target = {
+    async def _delete_victim(self, failure: SchedulingFailure, key: ObjectKey, uid: str) -> None:
+        """Give a preempted pod the `DisruptionTarget` condition, and delete it."""
+        now = rfc3339(self._clock.now())
+        condition: PodCondition = {
             "type": "DisruptionTarget",
             "status": "True",
             "reason": "PreemptionByScheduler",
-            "message": f"{SCHEDULER}: preempting to accommodate a higher priority pod",
+            "message": f"{DEFAULT_SCHEDULER}: preempting to accommodate a higher priority pod",
         }
 
-        def mark(pod: Object) -> Object:
-            status = pod.get("status", {})
-            conditions = with_condition(status.get("conditions"), pod_condition(target, now))
-            return {**pod, "status": {**status, "conditions": conditions}}
+        def mark(pod: Pod) -> Pod:
+            return {**pod, "status": _status_with(pod, condition, now)}
 
         try:
             options = WriteOptions(manager="kube-scheduler", subresource="status")
-            await self._resources.update(PODS, place, mark, options)
-            await self._resources.delete(PODS, *place, DeleteOptions(preconditions={"uid": uid}))
+            await self._registry.update(PODS, key, mark, options)
+            await self._registry.delete(PODS, *key, DeleteOptions(preconditions={"uid": uid}))
         except StatusError as error:
-            _log.info("a pod was not preempted", pod=name, error=error.message)
+            _log.info("failed to preempt a pod", pod="/".join(key), error=error.message)
             return
-        text = f"Preempted by pod {failure.pod.uid} on node {failure.nominated}"
-        self._events.record(EventRecord(reference(place, uid), "Preempted", text, "Preempting"))
+        message = f"Preempted by pod {failure.pod.uid} on node {failure.nominated_node}"
+        self._recorder.record(
+            EventRecord(_involved_pod(key, uid), "Preempted", message, "Preempting")
+        )
 
 
-def reference(place: ObjectKey, uid: str) -> InvolvedObject:
-    """Return the pod that an event is about."""
-    return InvolvedObject("v1", "Pod", *place, uid)
+def _binding_update(binding: PodBinding, now: str) -> BatchUpdate:
+    def bind(pod: Pod) -> Pod | None:
+        return None if binding_conflict(pod, binding.pod.uid) else bound_pod(pod, binding.node, now)
+
+    return BatchUpdate(binding.pod.row, bind)
 
 
-def _annotated(item: Object, annotations: dict[str, str]) -> Object:
-    metadata = item["metadata"]
-    found = {**metadata.get("annotations", {}), **annotations}
-    return {**item, "metadata": {**metadata, "annotations": found}}
-
-
-def _assignment(waiting: Waiting, node: str, now: str) -> Callable[[Object], Object | None]:
-    def assign(pod: Object) -> Object | None:
-        return None if binding_conflict(pod, waiting.uid) else bound_pod(pod, node, now)
-
-    return assign
-
-
-def _explanation(failure: Failure, now: str) -> Callable[[Object], Object | None]:
-    new: dict[str, Any] = {
+def _unschedulable_update(failure: SchedulingFailure, now: str) -> BatchUpdate:
+    """Return the update that sets a pod's `PodScheduled` condition and `nominatedNodeName`."""
+    condition: PodCondition = {
         "type": "PodScheduled",
         "status": "False",
         "reason": "Unschedulable",
         "message": failure.message,
     }
 
-    def explain(pod: Object) -> Object | None:
+    def update_status(pod: Pod) -> Pod | None:
         if binding_conflict(pod, failure.pod.uid):
             return None
-        status = {**pod.get("status", {})}
-        status["conditions"] = with_condition(status.get("conditions"), pod_condition(new, now))
-        status["nominatedNodeName"] = failure.nominated
-        if not failure.nominated:
-            del status["nominatedNodeName"]
+        status = _status_with(pod, condition, now)
+        if failure.nominated_node:
+            status["nominatedNodeName"] = failure.nominated_node
+        else:
+            status.pop("nominatedNodeName", None)
         return None if status == pod.get("status") else {**pod, "status": status}
 
-    return explain
+    return BatchUpdate(failure.pod.row, update_status)
+
+
+def _status_with(pod: Pod, condition: PodCondition, now: str) -> PodStatus:
+    """Return a copy of a pod's status with a condition added or replaced."""
+    status = pod.get("status", {})
+    conditions = with_condition(status.get("conditions"), pod_condition(condition, now))
+    return {**status, "conditions": conditions}
+
+
+def _annotated_metadata(
+    volume_or_claim: PersistentVolume | PersistentVolumeClaim, key: str, value: str
+) -> ObjectMeta:
+    annotations = {**annotations_of(volume_or_claim), key: value}
+    return {**volume_or_claim["metadata"], "annotations": annotations}
+
+
+def _involved_pod(key: ObjectKey, uid: str) -> InvolvedObject:
+    return InvolvedObject("v1", "Pod", *key, uid)

@@ -1,8 +1,8 @@
-"""Keeps the cluster and the queue as the stored objects are."""
+"""Applies watch events to the scheduler's cache and queue."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 import structlog
@@ -19,176 +19,171 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     STORAGE_CLASSES,
 )
-from decube.parts.orchestrator.scheduler.budgets import Budget
-from decube.parts.orchestrator.scheduler.cache.cache import Placed
-from decube.parts.orchestrator.scheduler.pod_info import Demands
-from decube.parts.orchestrator.scheduler.queue import Waiting
-from decube.parts.orchestrator.scheduler.stored_volumes import (
-    CsiDriver,
-    CsiNode,
-    PersistentVolume,
-    PersistentVolumeClaim,
-    StorageCapacity,
-    StorageClass,
-)
-from decube.parts.orchestrator.scheduler.structs import Node, Pod
-from decube.reconcile.supervisor import ControllerStatus
+from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, TERMINAL_PHASES
+from decube.parts.orchestrator.scheduler import structs
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod
+from decube.parts.orchestrator.scheduler.pod_info import PodInfoCache
+from decube.parts.orchestrator.scheduler.queue import QueuedPod
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
-    from decube.parts.orchestrator.scheduler.queue import Queue
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
+    from decube.reconcile.supervisor import ControllerStatus
     from decube.store.types import KeyValue
 
-_STORAGE: Final = (
+WATCHED_KINDS: Final[tuple[ResourceKind, ...]] = (
+    NAMESPACES,
+    POD_DISRUPTION_BUDGETS,
     STORAGE_CLASSES,
     PERSISTENT_VOLUMES,
     PERSISTENT_VOLUME_CLAIMS,
     CSI_NODES,
     CSI_DRIVERS,
     CSI_STORAGE_CAPACITIES,
+    NODES,
+    PODS,
 )
-KINDS: Final = (NAMESPACES, POD_DISRUPTION_BUDGETS, *_STORAGE, NODES, PODS)
-SCHEDULER: Final = "default-scheduler"
-_FINISHED: Final = ("Succeeded", "Failed")
-_POD: Final = msgspec.json.Decoder(Pod)
-_BUDGET: Final = msgspec.json.Decoder(Budget)
-_CLAIM: Final = msgspec.json.Decoder(PersistentVolumeClaim)
-_VOLUME: Final = msgspec.json.Decoder(PersistentVolume)
-_CLASS: Final = msgspec.json.Decoder(StorageClass)
-_CSI_NODE: Final = msgspec.json.Decoder(CsiNode)
-_DRIVER: Final = msgspec.json.Decoder(CsiDriver)
-_CAPACITY: Final = msgspec.json.Decoder(StorageCapacity)
-_NODE: Final = msgspec.json.Decoder(Node)
-K = TypeVar("K")
-V = TypeVar("V")
+_POD_DECODER: Final = msgspec.json.Decoder(structs.Pod)
+_NODE_DECODER: Final = msgspec.json.Decoder(structs.Node)
+_BINDING_IN_FLIGHT: Final = 0
+KeyT = TypeVar("KeyT")
+StructT = TypeVar("StructT")
 _log = structlog.get_logger("decube.scheduler")
 
 
-class Follower:
-    """Applies each change of a pod, node or namespace.
+class EventHandlers:
+    """Keeps the cache and the queue in step with the stored objects.
 
-    `assumed` has the pods that the scheduler gave a node, with the revision of that write; 0 while
-    it is being written. Older versions of these pods mean nothing.
+    An assumed pod is one that this scheduler has given a node, and whose binding has not yet come
+    back through the watch. Events that are older than the binding must not requeue it.
     """
 
     def __init__(
-        self, cluster: Cluster, queue: Queue, status: ControllerStatus | None = None
+        self, cache: SchedulerCache, queue: SchedulingQueue, status: ControllerStatus
     ) -> None:
-        self._status = status or ControllerStatus()
-        self._cluster = cluster
+        self._cache = cache
         self._queue = queue
-        self._demands = Demands()
-        self.assumed: dict[ObjectKey, int] = {}
+        self._status = status
+        self._pod_infos = PodInfoCache()
+        self._assumed: dict[ObjectKey, int] = {}
+        """The revision of each assumed pod's binding, or `_BINDING_IN_FLIGHT`."""
 
-    def apply(self, kind: ResourceKind, key: bytes, row: KeyValue | None) -> None:
-        """Apply the new version of an object; None if it is gone. A malformed one is skipped."""
-        place = kind.parse_key(key)
+    def handle(self, kind: ResourceKind, store_key: bytes, row: KeyValue | None) -> None:
+        """Apply an object's new version, or with None its deletion. Skips malformed objects."""
+        key = kind.parse_key(store_key)
         try:
             if kind is PODS:
-                self._set_pod(place, row)
+                self._handle_pod(key, row)
             elif kind is NODES:
-                self._set_node(place[1], row)
+                self._handle_node(key[1], row)
+            elif kind is NAMESPACES:
+                self._handle_namespace(key[1], row)
             elif kind is POD_DISRUPTION_BUDGETS:
-                budgets = self._cluster.budgets
-                set_or_remove(budgets, place, None if row is None else _BUDGET.decode(row.value))
-            elif kind in _STORAGE:
-                self._set_storage(kind, place, row)
+                _update(self._cache.disruption_budgets, key, row, structs.PodDisruptionBudget)
             else:
-                labels = None if row is None else _NODE.decode(row.value).metadata.labels
-                self._cluster.tallies.set_namespace(place[1], labels)
+                self._handle_storage(kind, key, row)
         except Exception as error:  # noqa: BLE001 - all other pods must still be scheduled
-            _log.warning("an object cannot be used", kind=kind.kind, name=place, error=str(error))
-            self._status.record_error((kind.resource, *place), error)
+            _log.warning("skipping a malformed object", kind=kind.kind, name=key, error=str(error))
+            self._status.record_error((kind.resource, *key), error)
         else:
-            self._status.record_success((kind.resource, *place))
+            self._status.record_success((kind.resource, *key))
 
-    def _set_storage(self, kind: ResourceKind, place: ObjectKey, row: KeyValue | None) -> None:
-        known, value = self._cluster.volumes, None if row is None else row.value
-        known.version += 1
-        if kind is PERSISTENT_VOLUME_CLAIMS:
-            set_or_remove(known.claims, place, value and _CLAIM.decode(value))
-        elif kind is PERSISTENT_VOLUMES:
-            set_or_remove(known.volumes, place[1], value and _VOLUME.decode(value))
-        elif kind is CSI_NODES:
-            set_or_remove(known.csi_nodes, place[1], value and _CSI_NODE.decode(value))
-        elif kind is CSI_DRIVERS:
-            set_or_remove(known.drivers, place[1], value and _DRIVER.decode(value))
-        elif kind is CSI_STORAGE_CAPACITIES:
-            set_or_remove(known.capacities, place, value and _CAPACITY.decode(value))
-        else:
-            set_or_remove(known.classes, place[1], value and _CLASS.decode(value))
+    def assume_pod(self, pod: QueuedPod) -> None:
+        """Keep a pod on its chosen node while its binding is written, like `AssumePod`."""
+        self._assumed[pod.key] = _BINDING_IN_FLIGHT
 
-    def _set_node(self, name: str, row: KeyValue | None) -> None:
+    def finish_binding(self, pod: QueuedPod, revision: int) -> None:
+        """Record the revision at which an assumed pod was bound, and dequeue the pod."""
+        self._queue.remove(pod.key)
+        if pod.key in self._assumed:
+            self._assumed[pod.key] = revision
+
+    def forget_pod(self, pod: QueuedPod) -> None:
+        """Remove an assumed pod from its node after its binding failed, like `ForgetPod`."""
+        if self._assumed.pop(pod.key, None) is not None:
+            self._cache.remove_pod(pod.key)
+
+    def _handle_pod(self, key: ObjectKey, row: KeyValue | None) -> None:
+        pod = None if row is None else _POD_DECODER.decode(row.value)
+        if row is None or pod is None or not _uses_resources(pod):
+            self._remove_pod(key)
+            return
+        info, metadata = self._pod_infos.get(pod), pod.metadata
+        if node := pod.spec.node_name:
+            self._assumed.pop(key, None)
+            self._queue.remove(key)
+            start_time = pod.status.start_time or metadata.creation_timestamp
+            self._cache.add_pod(key, AssignedPod(info, node, metadata.uid, start_time))
+            return
+        if key in self._assumed:
+            if not row.mod_revision > self._assumed[key] > _BINDING_IN_FLIGHT:
+                return
+            # Unbound after its binding: the pod was recreated, or the write was lost.
+            del self._assumed[key]
+            self._cache.remove_pod(key)
+        if not _should_schedule(pod):
+            self._remove_pod(key)
+            return
+        nominated_node = pod.status.nominated_node_name
+        if nominated_node and key not in self._cache.pods:
+            self._cache.add_pod(key, AssignedPod(info, nominated_node, metadata.uid))
+        self._queue.add(QueuedPod(key, metadata.uid, info, row, metadata.creation_timestamp))
+
+    def _remove_pod(self, key: ObjectKey) -> None:
+        self._assumed.pop(key, None)
+        self._queue.remove(key)
+        self._cache.remove_pod(key)
+
+    def _handle_node(self, name: str, row: KeyValue | None) -> None:
         if row is None:
-            self._cluster.nodes.remove(name)
+            self._cache.nodes.remove(name)
         else:
-            self._cluster.nodes.set(_NODE.decode(row.value))
+            self._cache.nodes.set(_NODE_DECODER.decode(row.value))
 
-    def _set_pod(self, place: ObjectKey, row: KeyValue | None) -> None:
-        pod = None if row is None else _POD.decode(row.value)
-        if row is None or pod is None or not _is_active(pod):
-            self.assumed.pop(place, None)
-            self._queue.remove(place)
-            self._cluster.remove(place)
-            return
-        demand = self._demands.of(pod)
-        metadata, node = pod.metadata, pod.spec.node_name
-        if node:
-            self.assumed.pop(place, None)
-            self._queue.remove(place)
-            started = pod.status.start_time or metadata.creation_timestamp
-            self._cluster.place(place, Placed(demand, node, metadata.uid, started))
-        elif place in self.assumed and row.mod_revision > self.assumed[place] > 0:
-            # Deleted and created again, or a write that was lost: it waits like a new one.
-            del self.assumed[place]
-            self._cluster.remove(place)
-        if node or place in self.assumed:
-            return
-        if _is_waiting(pod):
-            nominated = pod.status.nominated_node_name
-            if nominated and place not in self._cluster.pods:
-                self._cluster.place(place, Placed(demand, nominated, metadata.uid))
-            self._queue.add(Waiting(place, metadata.uid, demand, row, metadata.creation_timestamp))
+    def _handle_namespace(self, name: str, row: KeyValue | None) -> None:
+        labels = None
+        if row is not None:
+            labels = msgspec.json.decode(row.value, type=structs.Namespace).metadata.labels
+        self._cache.pod_counts.set_namespace(name, labels)
+
+    def _handle_storage(self, kind: ResourceKind, key: ObjectKey, row: KeyValue | None) -> None:
+        storage, name = self._cache.storage, key[1]
+        storage.version += 1
+        if kind is PERSISTENT_VOLUME_CLAIMS:
+            _update(storage.claims, key, row, structs.PersistentVolumeClaim)
+        elif kind is PERSISTENT_VOLUMES:
+            _update(storage.volumes, name, row, structs.PersistentVolume)
+        elif kind is CSI_NODES:
+            _update(storage.csi_nodes, name, row, structs.CSINode)
+        elif kind is CSI_DRIVERS:
+            _update(storage.drivers, name, row, structs.CSIDriver)
+        elif kind is CSI_STORAGE_CAPACITIES:
+            _update(storage.capacities, key, row, structs.CSIStorageCapacity)
         else:
-            self._queue.remove(place)
-            self._cluster.remove(place)
-
-    def assume(self, bindings: list[tuple[Waiting, str]]) -> None:
-        """Keep pods on their nodes until it is known whether they were bound."""
-        for pod, _ in bindings:
-            self.assumed[pod.place] = 0
-
-    def confirm(self, pod: Waiting, revision: int) -> None:
-        """Note that a pod was bound."""
-        self._queue.remove(pod.place)
-        if pod.place in self.assumed:
-            self.assumed[pod.place] = revision
-
-    def reject(self, pod: Waiting) -> None:
-        """Note that a pod was not bound."""
-        if self.assumed.pop(pod.place, None) is not None:
-            self._cluster.remove(pod.place)
+            _update(storage.classes, name, row, structs.StorageClass)
 
 
-def set_or_remove(known: dict[K, V], key: K, value: V | Literal[b""] | None) -> None:
-    """Set the value of a key; without one, remove the key."""
-    if value:
-        known[key] = value
+def _update(
+    objects: dict[KeyT, StructT], key: KeyT, row: KeyValue | None, struct: type[StructT]
+) -> None:
+    """Decode a stored object into a map, or remove it from the map if it was deleted."""
+    if row is None or not row.value:
+        objects.pop(key, None)
     else:
-        known.pop(key, None)
+        objects[key] = msgspec.json.decode(row.value, type=struct)
 
 
-def _is_active(pod: Pod) -> bool:
-    """Return whether a pod uses a node or will. Those without containers are only records."""
-    return bool(pod.spec.containers) and pod.status.phase not in _FINISHED
+def _uses_resources(pod: structs.Pod) -> bool:
+    """Return whether a pod has containers and is not in a terminal phase."""
+    return bool(pod.spec.containers) and pod.status.phase not in TERMINAL_PHASES
 
 
-def _is_waiting(pod: Pod) -> bool:
-    """Return whether this scheduler has to choose a node now."""
+def _should_schedule(pod: structs.Pod) -> bool:
+    """Return whether an unbound pod is this scheduler's, and neither gated nor terminating."""
     return (
         not pod.metadata.deletion_timestamp
         and not pod.spec.scheduling_gates
-        and pod.spec.scheduler_name == SCHEDULER
+        and pod.spec.scheduler_name == DEFAULT_SCHEDULER
     )

@@ -1,161 +1,172 @@
-"""Which nodes can take a pod, and why the others cannot.
+"""Runs the filter and score plugins, in kube-scheduler's order and with its default weights.
 
-The filters run in the order of kube-scheduler. A node counts for the first one that refuses it.
+All filters run on all nodes. A node's reported reasons come from the first filter that rejects it.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple
+from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from decube.parts.orchestrator.model.resource_lists import POD_COUNT
-from decube.parts.orchestrator.model.taints import TAINT_UNSCHEDULABLE, find_toleration
-from decube.parts.orchestrator.scheduler.cache.cache import key_of
-from decube.parts.orchestrator.scheduler.plugins import pod_affinity
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
-    from decube.parts.orchestrator.scheduler.cache.node_table import Flags
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
-
-_ANY_ADDRESS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
-
-
-_TAKEN: Final = (
-    "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
+from decube.parts.orchestrator.scheduler.plugins.image_locality import ImageLocalityPlugin
+from decube.parts.orchestrator.scheduler.plugins.node_affinity import NodeAffinityPlugin
+from decube.parts.orchestrator.scheduler.plugins.node_ports import NodePortsPlugin
+from decube.parts.orchestrator.scheduler.plugins.node_resources import NodeResourcesPlugin
+from decube.parts.orchestrator.scheduler.plugins.pod_affinity import InterPodAffinityPlugin
+from decube.parts.orchestrator.scheduler.plugins.taint_toleration import (
+    NodeUnschedulablePlugin,
+    TaintTolerationPlugin,
+)
+from decube.parts.orchestrator.scheduler.plugins.topology_spread import PodTopologySpreadPlugin
+from decube.parts.orchestrator.scheduler.plugins.volume_binding import VolumeBindingPlugin
+from decube.parts.orchestrator.scheduler.plugins.volume_limits import (
+    NodeVolumeLimitsPlugin,
+    VolumeRestrictionsPlugin,
 )
 
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
-class Refusal(NamedTuple):
-    """Nodes that a filter refuses. `final` are those that it refuses also without other pods."""
-
-    reason: str
-    nodes: Flags
-    final: Flags | None = None
-
-
-def _final(reason: str, nodes: Flags) -> Refusal:
-    return Refusal(reason, nodes, nodes)
+NO_NODES: Final = "no nodes available to schedule pods"
 
 
-class Verdict(NamedTuple):
-    """The nodes that can take a pod, and by filter what the others lack."""
+class Diagnosis(NamedTuple):
+    """The outcome of the filters for one pod: the feasible nodes, and why the others are not."""
 
-    feasible: Flags
-    refusals: tuple[tuple[Refusal, ...], ...]
-    exists: Flags
-    problem: str = ""
-    """Why no node can take the pod, whatever the nodes are."""
+    feasible: NodeMask
+    rejections: tuple[Rejections, ...]
+    """The result of each filter, in order."""
+    exists: NodeMask
+    pre_filter_message: str = ""
+    """Why the pod is unschedulable whatever the node."""
+
+    def message(self, node_count: int) -> str:
+        """Return the `FailedScheduling` message, like `FitError.Error`."""
+        if self.pre_filter_message:
+            return f"0/{node_count} nodes are available: {self.pre_filter_message}."
+        return no_fit_message(node_count, self.reasons())
 
     def reasons(self) -> Counter[str]:
-        """Return how many nodes were refused for each reason."""
-        left, found = self.exists.copy(), Counter[str]()
-        for refusals in self.refusals:
-            for refusal in refusals:
-                found[refusal.reason] += int(np.count_nonzero(refusal.nodes & left))
-            for refusal in refusals:
-                left &= ~refusal.nodes
-        return +found
+        """Return the number of nodes that were rejected for each reason."""
+        remaining, counts = self.exists.copy(), Counter[str]()
+        for rejections in self.rejections:
+            for rejection in rejections:
+                counts[rejection.reason] += int(np.count_nonzero(rejection.nodes & remaining))
+            for rejection in rejections:
+                remaining &= ~rejection.nodes
+        return +counts
 
     def reasons_at(self, row: int) -> list[str]:
-        """Return why one node was refused."""
-        for refusals in self.refusals:
-            if found := [refusal.reason for refusal in refusals if refusal.nodes[row]]:
-                return found
+        """Return the reasons of the first filter that rejected a node."""
+        for rejections in self.rejections:
+            if reasons := [rejection.reason for rejection in rejections if rejection.nodes[row]]:
+                return reasons
         return []
 
-    def resolvable(self) -> Flags:
-        """Return the refused nodes that could take the pod if other pods left them."""
-        left, found = self.exists.copy(), np.zeros_like(self.exists)
-        for refusals in self.refusals:
-            refused, final = np.zeros_like(left), np.zeros_like(left)
-            for refusal in refusals:
-                refused |= refusal.nodes
-                if refusal.final is not None:
-                    final |= refusal.final
-            found |= refused & left & ~final
-            left &= ~refused
-        return found
+    def resolvable(self) -> NodeMask:
+        """Return the rejected nodes on which preemption might help."""
+        remaining, resolvable = self.exists.copy(), np.zeros_like(self.exists)
+        for rejections in self.rejections:
+            rejected, unresolvable = np.zeros_like(remaining), np.zeros_like(remaining)
+            for rejection in rejections:
+                rejected |= rejection.nodes
+                if rejection.unresolvable is not None:
+                    unresolvable |= rejection.unresolvable
+            resolvable |= rejected & remaining & ~unresolvable
+            remaining &= ~rejected
+        return resolvable
 
 
-def judge(cluster: Cluster, demand: Demand) -> Verdict:
-    """Compare a pod with all nodes."""
-    exists = cluster.nodes.exists.copy()
-    if problem := cluster.volumes.problem(demand):
-        return Verdict(np.zeros_like(exists), (), exists, problem)
-    feasible = exists.copy()
-    refusals = []
-    for found in _refusals(cluster, demand):
-        refusals.append(found)
-        for refusal in found:
-            feasible &= ~refusal.nodes
-    return Verdict(feasible, tuple(refusals), exists)
+class ScheduleResult(NamedTuple):
+    """The best node for a pod, "" if it fits nowhere, and the outcome of the filters."""
+
+    node: str
+    diagnosis: Diagnosis
 
 
-def _refusals(cluster: Cluster, demand: Demand) -> Iterator[tuple[Refusal, ...]]:
-    """Return the refusals of each filter that concerns the pod."""
-    matching = cluster.matching
-    if (
-        find_toleration(demand.tolerations, {"key": TAINT_UNSCHEDULABLE, "effect": "NoSchedule"})
-        is None
-    ):
-        yield (_final("node(s) were unschedulable", matching.cordoned()),)
-    yield (_final("node(s) had untolerated taint(s)", ~matching.tolerated(demand)),)
-    reason = "node(s) didn't match Pod's node affinity/selector"
-    yield (_final(reason, ~matching.selected(demand)),)
-    if demand.ports:
-        reason = "node(s) didn't have free ports for the requested pod ports"
-        yield (Refusal(reason, _without_ports(cluster, demand)),)
-    yield tuple(_without_room(cluster, demand))
-    if demand.claims:
-        if cluster.volumes.uses.is_taken(demand):
-            yield (Refusal(_TAKEN, cluster.nodes.exists),)
-        full = cluster.volumes.uses.full(demand)
-        yield (Refusal("node(s) exceed max volume count", full),)
-        refused = cluster.volumes.refused(demand)
-        yield tuple(_final(reason, nodes) for reason, nodes in refused.items())
-    if demand.strict_spreads:
-        reason = "node(s) didn't match pod topology spread constraints"
-        unlabelled, uneven = pod_affinity.uneven(cluster, demand)
-        yield (
-            _final(f"{reason} (missing required label)", unlabelled),
-            Refusal(reason, uneven),
+class Framework:
+    """Finds the best node for a pod by running the plugins on the scheduler's cache."""
+
+    def __init__(self, cache: SchedulerCache) -> None:
+        self.cache = cache
+        self.volume_binding = VolumeBindingPlugin(cache)
+        self._resources = NodeResourcesPlugin(cache)
+        taints = TaintTolerationPlugin(cache.nodes)
+        node_affinity = NodeAffinityPlugin(cache.nodes)
+        topology_spread = PodTopologySpreadPlugin(cache, node_affinity, taints)
+        pod_affinity = InterPodAffinityPlugin(cache)
+        self._filters = (
+            NodeUnschedulablePlugin(cache.nodes).filter,
+            taints.filter,
+            node_affinity.filter,
+            NodePortsPlugin(cache).filter,
+            self._resources.filter,
+            VolumeRestrictionsPlugin(cache).filter,
+            NodeVolumeLimitsPlugin(cache).filter,
+            self.volume_binding.filter,
+            topology_spread.filter,
+            pod_affinity.filter_affinity,
+            pod_affinity.filter_anti_affinity,
+            pod_affinity.filter_existing_anti_affinity,
         )
-    if demand.near:
-        nodes = pod_affinity.far_from_wanted(cluster, demand)
-        yield (_final("node(s) didn't match pod affinity rules", nodes),)
-    if demand.apart:
-        nodes = pod_affinity.near_unwanted(cluster, demand)
-        yield (Refusal("node(s) didn't match pod anti-affinity rules", nodes),)
-    nodes = pod_affinity.near_unwilling(cluster, demand)
-    yield (Refusal("node(s) didn't satisfy existing pods anti-affinity rules", nodes),)
+        self._weighted_scorers = (
+            (3, taints.score),
+            (2, node_affinity.score),
+            (2, topology_spread.score),
+            (2, pod_affinity.score),
+            (1, ImageLocalityPlugin(cache.nodes).score),
+        )
+        self._round_robin = 0
+        # The replicas of an unschedulable pod are not filtered again until the cache changes.
+        self._failed: WeakKeyDictionary[PodInfo, tuple[int, ScheduleResult]] = WeakKeyDictionary()
+
+    def schedule_pod(self, pod: PodInfo) -> ScheduleResult:
+        """Return the feasible node with the highest score. Ties are broken by round robin."""
+        version = self.cache.pods_version + self.cache.infrastructure_version
+        failed_version, failed = self._failed.get(pod, (-1, None))
+        if failed is not None and failed_version == version:
+            return failed
+        diagnosis = self.run_filters(pod)
+        if not diagnosis.feasible.any():
+            result = ScheduleResult("", diagnosis)
+            self._failed[pod] = version, result
+            return result
+        scores = np.where(diagnosis.feasible, self._run_scorers(pod, diagnosis.feasible), -1)
+        best_rows = np.flatnonzero(scores == scores.max())
+        self._round_robin += 1
+        row = best_rows[self._round_robin % len(best_rows)]
+        return ScheduleResult(self.cache.nodes.names[row], diagnosis)
+
+    def run_filters(self, pod: PodInfo) -> Diagnosis:
+        """Run all filter plugins for a pod on all nodes."""
+        exists = self.cache.nodes.exists.copy()
+        if message := self.volume_binding.pre_filter(pod):
+            return Diagnosis(np.zeros_like(exists), (), exists, message)
+        feasible = exists.copy()
+        results = []
+        for run_filter in self._filters:
+            if rejections := run_filter(pod):
+                results.append(rejections)
+                for rejection in rejections:
+                    feasible &= ~rejection.nodes
+        return Diagnosis(feasible, tuple(results), exists)
+
+    def _run_scorers(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
+        total = self._resources.score(pod)
+        for weight, score in self._weighted_scorers:
+            scores = score(pod, feasible)
+            if scores is not None:
+                total = total + weight * scores
+        return total
 
 
-def _without_room(cluster: Cluster, demand: Demand) -> Iterator[Refusal]:
-    """Return the nodes without enough of each resource."""
-    room = cluster.room.of(demand)
-    for name, lacking, impossible in zip(
-        room.resources, room.lacking, room.impossible, strict=True
-    ):
-        yield Refusal(lack_of(name), lacking, impossible)
-
-
-def lack_of(resource: str) -> str:
-    """Return the reason of a node without enough of a resource."""
-    return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
-
-
-def _without_ports(cluster: Cluster, demand: Demand) -> Flags:
-    """Return the nodes where another pod uses a port that this one needs."""
-    refused = np.zeros(cluster.nodes.size, np.bool_)
-    for port in demand.ports:
-        for row, addresses in cluster.ports.get(key_of(port), {}).items():
-            refused[row] |= any(
-                port.host_ip in _ANY_ADDRESS or one in _ANY_ADDRESS or one == port.host_ip
-                for one in addresses
-            )
-    return refused
+def no_fit_message(node_count: int, reasons: Counter[str]) -> str:
+    """Return a message such as "0/5 nodes are available: 5 Insufficient cpu."."""
+    counts = sorted(f"{count} {reason}" for reason, count in reasons.items())
+    return f"0/{node_count} nodes are available: {', '.join(counts)}." if counts else NO_NODES

@@ -1,223 +1,212 @@
-"""What a pod demands of its node. Pods of one template share a `Demand`.
+"""A pod's scheduling constraints in parsed form, like kube-scheduler's `framework.PodInfo`.
 
-    demands = Demands()
-    demands.of(first_replica) is demands.of(second_replica)
+Unlike upstream, all pods with equal constraints share one `PodInfo`:
 
-So everything that is computed for a demand, such as which nodes its selector matches, is computed
-once for all replicas. A demand is forgotten with its last pod.
+    infos = PodInfoCache()
+    infos.get(first_replica) is infos.get(second_replica)
+
+So whatever a plugin memoizes for a `PodInfo`, such as the nodes that its selector matches, is
+computed once for all replicas. A `PodInfo` is freed with its last pod.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 import msgspec
 
 from decube.model.selector import Operator, Requirement, Selector
-from decube.parts.orchestrator.model.node_affinity import RequiredNodeAffinity
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE
+from decube.parts.orchestrator.model.pods import is_sidecar
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
+    POD_COUNT,
     parse_resources,
     pod_requests,
     resource_values,
 )
-from decube.parts.orchestrator.scheduler.structs import Spread
+from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
+from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping
 
     from decube.model.label_selector import LabelSelector
-    from decube.parts.orchestrator.model.api import PreferredSchedulingTerm, Toleration
-    from decube.parts.orchestrator.scheduler.structs import Pod, PodSpec, PodTerm
-    from decube.parts.orchestrator.scheduler.structs import Port as HostPort
+    from decube.parts.orchestrator.model import api
+    from decube.parts.orchestrator.scheduler.structs import (
+        ContainerPort,
+        Pod,
+        PodAffinityTerm,
+        PodSpec,
+    )
 
-HOSTNAME: Final = "kubernetes.io/hostname"
 GROUP_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/name"
-_NON_ZERO_REQUESTS: Final = parse_resources({CPU: "100m", MEMORY: "200Mi"})
-_STRICT: Final = "DoNotSchedule"
-_OF_REPLICAS: Final = ("ReplicaSet", "ReplicationController")
-_USUAL_SPREADS: Final = (
-    Spread(max_skew=3, topology_key=HOSTNAME, when_unsatisfiable="ScheduleAnyway"),
-    Spread(
-        max_skew=5, topology_key="topology.kubernetes.io/zone", when_unsatisfiable="ScheduleAnyway"
-    ),
-)
 GROUP_SIZE_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/min-available"
+_REPLICATING_KINDS: Final = ("ReplicaSet", "ReplicationController")
+_DEFAULT_SPREAD_CONSTRAINTS: Final = (
+    TopologySpreadConstraint(3, LABEL_HOSTNAME, "ScheduleAnyway"),
+    TopologySpreadConstraint(5, LABEL_ZONE, "ScheduleAnyway"),
+)
+_NON_ZERO_REQUESTS: Final = parse_resources({CPU: "100m", MEMORY: "200Mi"})
+"""For scoring, a container without requests counts as this, as in `GetNonzeroRequests`."""
+_MATCHES_NOTHING: Final = Selector((Requirement("a", Operator.IN, ()),))
 
 
-class Peers(NamedTuple):
-    """A set of pods: those with some labels, in some namespaces.
-
-    `has_terminating`: pods that are being deleted belong to it.
-    """
+class PodSelector(NamedTuple):
+    """Selects pods by their labels, and by the name or the labels of their namespace."""
 
     labels: Selector
     namespaces: frozenset[str]
     namespace_labels: Selector | None = None
-    has_terminating: bool = True
+    includes_terminating: bool = True
 
-    def contains(self, demand: Demand, namespaces: Mapping[str, Mapping[str, str]]) -> bool:
-        """Return whether pods with a demand belong to the set."""
-        if demand.is_terminating and not self.has_terminating:
+    def matches(self, pod: PodInfo, labels_by_namespace: Mapping[str, Mapping[str, str]]) -> bool:
+        """Return whether a pod is selected."""
+        if pod.is_terminating and not self.includes_terminating:
             return False
-        return self.labels.matches(demand.labels) and (
-            demand.namespace in self.namespaces
+        return self.labels.matches(pod.labels) and (
+            pod.namespace in self.namespaces
             or (
                 self.namespace_labels is not None
-                and self.namespace_labels.matches(namespaces.get(demand.namespace, {}))
+                and self.namespace_labels.matches(labels_by_namespace.get(pod.namespace, {}))
             )
         )
 
 
-class Near(NamedTuple):
-    """Peers on nodes with the same value of a label. `weight` is 0 if they are required."""
+class AffinityTerm(NamedTuple):
+    """A parsed pod affinity or anti-affinity term. A required term has the weight 0."""
 
-    peers: Peers
+    selector: PodSelector
     topology_key: str
     weight: int = 0
 
 
-class Spreading(NamedTuple):
-    """A constraint on how evenly peers are spread."""
+class SpreadConstraint(NamedTuple):
+    """A topology spread constraint, with its `labelSelector` parsed."""
 
-    peers: Peers
-    rule: Spread
+    selector: PodSelector
+    spec: TopologySpreadConstraint
 
 
 @dataclass(frozen=True, slots=True, eq=False, weakref_slot=True)
-class Demand:
-    """What a pod demands. It is compared by identity."""
+class PodInfo:
+    """The parsed scheduling constraints of a pod. Compared by identity."""
 
     namespace: str
     labels: Mapping[str, str]
     spec: PodSpec
-    node_affinity: RequiredNodeAffinity
     is_terminating: bool
     requests: Mapping[str, int]
-    compared: tuple[int, int]
-    """The processor time and memory that count when nodes are compared."""
+    """CPU in millicores, other resources in whole units, and 1 of the resource `pods`."""
+    non_zero_requests: tuple[int, int]
+    """The CPU and memory that count for scoring."""
+    host_ports: tuple[ContainerPort, ...]
     claims: tuple[str, ...]
-    """The names of the claims of its volumes."""
-    own_claims: tuple[tuple[str, str], ...]
-    """Those of ephemeral volumes, each with the uid of the pod, which must own it."""
-    near: tuple[Near, ...]
-    apart: tuple[Near, ...]
-    preferred: tuple[Near, ...]
-    """Affinity has a positive weight, anti-affinity a negative one."""
-    strict_spreads: tuple[Spreading, ...]
-    soft_spreads: tuple[Spreading, ...]
-    has_usual_spreads: bool
-    """Whether the soft constraints are the usual ones, which allow nodes without the labels too."""
+    """The names of the claims of all volumes."""
+    ephemeral_claims: tuple[tuple[str, str], ...]
+    """The claim names of generic ephemeral volumes, each with the uid that must own the claim."""
+    required_affinity: tuple[AffinityTerm, ...]
+    required_anti_affinity: tuple[AffinityTerm, ...]
+    preferred_affinity: tuple[AffinityTerm, ...]
+    """Affinity terms have a positive weight, anti-affinity terms a negative one."""
+    hard_spread_constraints: tuple[SpreadConstraint, ...]
+    soft_spread_constraints: tuple[SpreadConstraint, ...]
 
     @property
-    def ports(self) -> tuple[HostPort, ...]:
-        """The ports of the node that the pod needs."""
-        sidecars = (one for one in self.spec.init_containers if one.restart_policy == "Always")
-        return tuple(
-            port
-            for container in (*self.spec.containers, *sidecars)
-            for port in container.ports
-            if port.host_port
-        )
-
-    @property
-    def tolerations(self) -> tuple[Toleration, ...]:
-        """The taints that the pod tolerates."""
-        return self.spec.tolerations
-
-    @property
-    def preferred_nodes(self) -> list[PreferredSchedulingTerm]:
-        """The nodes that the pod prefers."""
-        affinity = self.spec.affinity.node_affinity
-        return affinity.get("preferredDuringSchedulingIgnoredDuringExecution", [])
+    def priority(self) -> int:
+        """The pod's `spec.priority`."""
+        return self.spec.priority
 
     @property
     def depends_on_pods(self) -> bool:
-        """Whether a new pod elsewhere can make a node feasible."""
-        return bool(self.near or self.strict_spreads)
+        """Whether binding another pod can make this one schedulable."""
+        return bool(self.required_affinity or self.hard_spread_constraints)
 
     @property
     def group(self) -> str:
-        """The name of the group with which the pod starts."""
+        """The name of the pod's group for gang scheduling, or ""."""
         return self.labels.get(GROUP_LABEL, "")
 
     @property
     def group_size(self) -> int:
-        """The number of pods of the group that must start together."""
-        text = self.labels.get(GROUP_SIZE_LABEL, "")
-        return int(text) if text.isdecimal() and text.isascii() else 1
+        """The minimum number of the group's pods that must be scheduled together."""
+        size = self.labels.get(GROUP_SIZE_LABEL, "")
+        return int(size) if size.isdecimal() and size.isascii() else 1
 
 
-class Demands:
-    """The demands of all pods that the scheduler knows."""
+class PodInfoCache:
+    """Interns `PodInfo`s, so that pods with equal scheduling constraints share one."""
 
     def __init__(self) -> None:
-        self._known: WeakValueDictionary[bytes, Demand] = WeakValueDictionary()
+        self._infos: WeakValueDictionary[bytes, PodInfo] = WeakValueDictionary()
         self._encoder = msgspec.json.Encoder(order="deterministic")
 
-    def of(self, pod: Pod) -> Demand:
-        """Return the demand of a pod. Raises `Invalid` for a selector that cannot be read."""
-        metadata, is_terminating = pod.metadata, bool(pod.metadata.deletion_timestamp)
+    def get(self, pod: Pod) -> PodInfo:
+        """Return the shared `PodInfo` of a pod. Raises `Invalid` for a malformed selector."""
+        metadata = pod.metadata
         spec = msgspec.structs.replace(pod.spec, node_name="", volumes=())
-        facts = (
-            metadata.namespace,
-            metadata.labels,
-            is_terminating,
-            _is_replica(pod),
-            _claims(pod),
-            _own_claims(pod),
-            spec,
+        signature = self._encoder.encode(
+            (
+                metadata.namespace,
+                metadata.labels,
+                bool(metadata.deletion_timestamp),
+                _is_replica(pod),
+                _claims(pod),
+                _ephemeral_claims(pod),
+                spec,
+            )
         )
-        key = self._encoder.encode(facts)
-        found = self._known.get(key)
-        if found is None:
-            found = self._known[key] = _demand(pod, spec, is_terminating=is_terminating)
-        return found
+        info = self._infos.get(signature)
+        if info is None:
+            info = self._infos[signature] = _new_pod_info(pod, spec)
+        return info
 
 
-def _demand(pod: Pod, spec: PodSpec, *, is_terminating: bool) -> Demand:
-    near, apart = spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity
-    wanted = near.preferred_during_scheduling_ignored_during_execution
-    unwanted = apart.preferred_during_scheduling_ignored_during_execution
-    spreads = [_spreading(rule, pod) for rule in spec.topology_spread_constraints]
-    if not spreads and _is_replica(pod):
-        # Kubernetes uses the selectors of the owner and of Services. Replicas have equal labels.
-        own = Peers(
-            Selector.equal_to(pod.metadata.labels),
-            frozenset((pod.metadata.namespace,)),
-            has_terminating=False,
-        )
-        spreads = [Spreading(own, rule) for rule in _USUAL_SPREADS]
-    api_spec = msgspec.to_builtins(spec)
+def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
+    api_spec: api.PodSpec = msgspec.to_builtins(spec)
     non_zero = pod_requests(api_spec, non_missing=_NON_ZERO_REQUESTS)
-    return Demand(
+    affinity, anti_affinity = spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity
+    constraints = _spread_constraints(pod)
+    return PodInfo(
         namespace=pod.metadata.namespace,
         labels=pod.metadata.labels,
         spec=spec,
-        node_affinity=RequiredNodeAffinity(api_spec),
-        is_terminating=is_terminating,
-        requests=resource_values(pod_requests(api_spec)),
-        compared=(non_zero[CPU].milli, non_zero[MEMORY].value),
+        is_terminating=bool(pod.metadata.deletion_timestamp),
+        requests={**resource_values(pod_requests(api_spec)), POD_COUNT: 1},
+        non_zero_requests=(non_zero[CPU].milli, non_zero[MEMORY].value),
+        host_ports=_host_ports(spec),
         claims=_claims(pod),
-        own_claims=_own_claims(pod),
-        near=_required(near.required_during_scheduling_ignored_during_execution, pod),
-        apart=_required(apart.required_during_scheduling_ignored_during_execution, pod),
-        preferred=(
-            *(_near(one.pod_affinity_term, pod, one.weight) for one in wanted),
-            *(_near(one.pod_affinity_term, pod, -one.weight) for one in unwanted),
+        ephemeral_claims=_ephemeral_claims(pod),
+        required_affinity=tuple(_affinity_term(term, pod) for term in affinity.required),
+        required_anti_affinity=tuple(_affinity_term(term, pod) for term in anti_affinity.required),
+        preferred_affinity=tuple(
+            _affinity_term(term.pod_affinity_term, pod, sign * term.weight)
+            for sign, terms in ((1, affinity.preferred), (-1, anti_affinity.preferred))
+            for term in terms
         ),
-        strict_spreads=tuple(one for one in spreads if one.rule.when_unsatisfiable == _STRICT),
-        soft_spreads=tuple(one for one in spreads if one.rule.when_unsatisfiable != _STRICT),
-        has_usual_spreads=not spec.topology_spread_constraints,
+        hard_spread_constraints=tuple(filter(_is_hard, constraints)),
+        soft_spread_constraints=tuple(filterfalse(_is_hard, constraints)),
     )
+
+
+def _host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
+    """Return the ports with a `hostPort`, of regular containers and sidecars."""
+    sidecars = (
+        container
+        for container in spec.init_containers
+        if is_sidecar({"restartPolicy": container.restart_policy})
+    )
+    containers = (*spec.containers, *sidecars)
+    return tuple(port for container in containers for port in container.ports if port.host_port)
 
 
 def _claims(pod: Pod) -> tuple[str, ...]:
     return tuple(
-        f"{pod.metadata.name}-{volume.name}"
+        ephemeral_claim_name(pod.metadata.name, volume.name)
         if volume.persistent_volume_claim is None
         else volume.persistent_volume_claim.claim_name
         for volume in pod.spec.volumes
@@ -225,57 +214,67 @@ def _claims(pod: Pod) -> tuple[str, ...]:
     )
 
 
-def _own_claims(pod: Pod) -> tuple[tuple[str, str], ...]:
-    name, uid = pod.metadata.name, pod.metadata.uid
-    volumes = pod.spec.volumes
-    return tuple([(f"{name}-{one.name}", uid) for one in volumes if one.ephemeral is not None])
+def _ephemeral_claims(pod: Pod) -> tuple[tuple[str, str], ...]:
+    return tuple(
+        [
+            (ephemeral_claim_name(pod.metadata.name, volume.name), pod.metadata.uid)
+            for volume in pod.spec.volumes
+            if volume.ephemeral is not None
+        ]
+    )
 
 
 def _is_replica(pod: Pod) -> bool:
-    """Return whether a pod has others with equal labels, from which it should be apart."""
+    """Return whether a ReplicaSet or ReplicationController controls a pod."""
     owners = pod.metadata.owner_references
-    return any(owner.controller and owner.kind in _OF_REPLICAS for owner in owners)
+    return any(owner.controller and owner.kind in _REPLICATING_KINDS for owner in owners)
 
 
-def _required(terms: Iterable[PodTerm], pod: Pod) -> tuple[Near, ...]:
-    return tuple(_near(term, pod) for term in terms)
-
-
-def _near(term: PodTerm, pod: Pod, weight: int = 0) -> Near:
+def _affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> AffinityTerm:
     labels = _selector(term.label_selector, pod, term.match_label_keys, term.mismatch_label_keys)
-    others = term.namespace_selector
-    own = () if term.namespaces or others is not None else (pod.metadata.namespace,)
-    peers = Peers(
-        labels,
-        frozenset((*term.namespaces, *own)),
-        None if others is None else others.selector(),
-    )
-    return Near(peers, term.topology_key, weight)
+    if term.namespace_selector is None:
+        selector = PodSelector(labels, frozenset(term.namespaces or (pod.metadata.namespace,)))
+    else:
+        namespace_labels = term.namespace_selector.selector()
+        selector = PodSelector(labels, frozenset(term.namespaces), namespace_labels)
+    return AffinityTerm(selector, term.topology_key, weight)
 
 
-def _spreading(rule: Spread, pod: Pod) -> Spreading:
-    labels = _selector(rule.label_selector, pod, rule.match_label_keys)
-    peers = Peers(labels, frozenset((pod.metadata.namespace,)), has_terminating=False)
-    return Spreading(peers, rule)
+def _spread_constraints(pod: Pod) -> list[SpreadConstraint]:
+    """Return a pod's topology spread constraints, or the system defaults for a replica."""
+
+    def constraint(labels: Selector, spec: TopologySpreadConstraint) -> SpreadConstraint:
+        namespaces = frozenset((pod.metadata.namespace,))
+        return SpreadConstraint(PodSelector(labels, namespaces, includes_terminating=False), spec)
+
+    if not pod.spec.topology_spread_constraints and _is_replica(pod):
+        # Kubernetes uses the selectors of the owner and of Services. Replicas have equal labels.
+        labels = Selector.equal_to(pod.metadata.labels)
+        return [constraint(labels, spec) for spec in _DEFAULT_SPREAD_CONSTRAINTS]
+    return [
+        constraint(_selector(spec.label_selector, pod, spec.match_label_keys), spec)
+        for spec in pod.spec.topology_spread_constraints
+    ]
 
 
-_NOTHING: Final = Selector((Requirement("a", Operator.IN, ()),))
+def _is_hard(constraint: SpreadConstraint) -> bool:
+    return constraint.spec.when_unsatisfiable == "DoNotSchedule"
 
 
 def _selector(
     selector: LabelSelector | None,
     pod: Pod,
-    same: tuple[str, ...],
-    different: tuple[str, ...] = (),
+    match_keys: tuple[str, ...],
+    mismatch_keys: tuple[str, ...] = (),
 ) -> Selector:
-    """Return a selector, with conditions on labels for which the pod's own value counts."""
+    """Parse a `labelSelector`, and merge `matchLabelKeys` and `mismatchLabelKeys` into it."""
     if selector is None:
-        return _NOTHING
-    labels, found = pod.metadata.labels, selector.selector()
-    own = [
+        return _MATCHES_NOTHING
+    labels = pod.metadata.labels
+    from_pod = [
         Requirement(key, operator, (labels[key],))
-        for keys, operator in ((same, Operator.IN), (different, Operator.NOT_IN))
+        for keys, operator in ((match_keys, Operator.IN), (mismatch_keys, Operator.NOT_IN))
         for key in keys
         if key in labels
     ]
-    return Selector((*found.requirements, *own))
+    return Selector((*selector.selector().requirements, *from_pod))

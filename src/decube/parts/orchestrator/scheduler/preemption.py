@@ -1,4 +1,4 @@
-"""Which less important pods have to leave a node so that a pod fits there."""
+"""Chooses lower-priority pods to evict so that a pod fits, like the `DefaultPreemption` plugin."""
 
 from __future__ import annotations
 
@@ -7,132 +7,181 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.framework import judge, lack_of
+from decube.parts.orchestrator.model.metadata import ObjectKey
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod
+from decube.parts.orchestrator.scheduler.framework import no_fit_message
+from decube.parts.orchestrator.scheduler.plugins.node_resources import insufficient_reason
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.cache.cache import Cluster, Placed
-    from decube.parts.orchestrator.scheduler.framework import Verdict
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.framework import Diagnosis, Framework
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _CANDIDATES_MAX: Final = 100
-"""Enough for a good choice, and few enough for thousands of nodes."""
-_TRIALS_MAX: Final = 20
-"""The nodes to try if all filters have to run for each pod on them."""
-NOT_HELPFUL: Final = "Preemption is not helpful for scheduling"
-NO_VICTIMS: Final = "No preemption victims found for incoming pod"
-Victims = list[tuple["ObjectKey", "Placed"]]
+"""Enough candidate nodes for a good choice, and few enough for clusters of thousands."""
+_DRY_RUNS_MAX: Final = 20
+"""The number of nodes to try if all filters have to run again for each potential victim."""
+_NOT_HELPFUL: Final = "Preemption is not helpful for scheduling"
+_NO_VICTIMS: Final = "No preemption victims found for incoming pod"
+Victims = list[tuple[ObjectKey, AssignedPod]]
 
 
-class Preemption(NamedTuple):
-    """The pods to delete on a node. Without a node, `reasons` counts why the nodes cannot help."""
+class PreemptionResult(NamedTuple):
+    """The node to nominate and the pods to evict there, or why preemption helps on no node."""
 
     node: str
     victims: Victims
     reasons: Counter[str]
 
+    def message(self, node_count: int) -> str:
+        """Return the `preemption:` part of the `FailedScheduling` message."""
+        if self.node:
+            return (
+                f"preemption: found a potential placement for pod on node {self.node}, "
+                f"preempting {len(self.victims)} victims"
+            )
+        return f"preemption: {no_fit_message(node_count, self.reasons)}"
 
-def preempt(cluster: Cluster, demand: Demand, verdict: Verdict) -> Preemption:
-    """Choose the node where the least important pods have to leave.
 
-    Pods that a disruption budget protects are chosen only if there is no other way.
+class _Candidate(NamedTuple):
+    node: str
+    victims: Victims
+    budget_violations: int
+
+
+def preempt(framework: Framework, pod: PodInfo, diagnosis: Diagnosis) -> PreemptionResult:
+    """Find the node where evicting lower-priority pods makes room at the lowest cost.
+
+    PodDisruptionBudgets are violated only if there is no other way.
     """
-    resolvable = np.flatnonzero(verdict.resolvable())
-    reasons = Counter({NOT_HELPFUL: cluster.nodes.count - len(resolvable)})
-    if not cluster.has_less_important(demand):
-        reasons[NO_VICTIMS] = len(resolvable)
-        return Preemption("", [], +reasons)
-    found: list[tuple[str, Victims, set[ObjectKey]]] = []
-    needs_only_room = _needs_only_room(cluster, demand)
-    tried_max = len(resolvable) if needs_only_room else _TRIALS_MAX
-    for row in resolvable[:tried_max]:
-        node = cluster.nodes.names[row]
-        pods = cluster.on_node.get(node, {}).items()
-        less = [(place, pod) for place, pod in pods if pod.priority < demand.spec.priority]
-        if not less:
-            reasons[NO_VICTIMS] += 1
+    cache = framework.cache
+    resolvable = np.flatnonzero(diagnosis.resolvable())
+    reasons = Counter({_NOT_HELPFUL: cache.nodes.count - len(resolvable)})
+    if not cache.has_pod_below(pod.priority):
+        reasons[_NO_VICTIMS] = len(resolvable)
+        return PreemptionResult("", [], +reasons)
+    if _conflicts_only_over_resources(cache, pod):
+        select_victims, attempts_max = _select_victims_by_resources, len(resolvable)
+    else:
+        select_victims, attempts_max = _select_victims_by_dry_run, _DRY_RUNS_MAX
+    candidates: list[_Candidate] = []
+    for row in resolvable[:attempts_max]:
+        node = cache.nodes.names[row]
+        potential, protected = _potential_victims(cache, node, pod.priority)
+        if not potential:
+            reasons[_NO_VICTIMS] += 1
             continue
-        protected = {place for place, pod in less if cluster.budgets.protect(pod.demand)}
-        less.sort(key=lambda one: (one[0] not in protected, -one[1].priority, one[1].since))
-        choose = _victims_for_room if needs_only_room else _victims_by_trial
-        victims, missing = choose(cluster, demand, row, less)
-        reasons.update(missing)
+        victims, node_reasons = select_victims(framework, pod, row, potential)
+        reasons.update(node_reasons)
         if victims:
-            found.append((node, victims, protected))
-        if len(found) >= _CANDIDATES_MAX:
+            violations = sum(key in protected for key, _ in victims)
+            candidates.append(_Candidate(node, victims, violations))
+        if len(candidates) >= _CANDIDATES_MAX:
             break
-    if not found:
-        reasons[NOT_HELPFUL] += len(resolvable[tried_max:])
-        return Preemption("", [], +reasons)
-    node, victims, _ = min(found, key=lambda one: _cost(one[1], one[2]))
-    return Preemption(node, victims, Counter())
+    if not candidates:
+        reasons[_NOT_HELPFUL] += len(resolvable[attempts_max:])
+        return PreemptionResult("", [], +reasons)
+    best = min(candidates, key=_cost)
+    return PreemptionResult(best.node, best.victims, Counter())
 
 
-def _needs_only_room(cluster: Cluster, demand: Demand) -> bool:
-    """Return whether nothing but the resources in use depends on other pods."""
-    unwilling = any(wish == "apart" for (wish, _), _ in cluster.tallies.wishes(demand))
+def _conflicts_only_over_resources(cache: SchedulerCache, pod: PodInfo) -> bool:
+    """Return whether other pods affect this pod's filters only through their resource requests."""
+    terms = cache.pod_counts.terms_selecting(pod)
     return not (
-        unwilling or demand.ports or demand.claims or demand.depends_on_pods or demand.apart
+        any(existing.is_required_anti_affinity for existing, _ in terms)
+        or pod.host_ports
+        or pod.claims
+        or pod.depends_on_pods
+        or pod.required_anti_affinity
     )
 
 
-def _victims_for_room(
-    cluster: Cluster, demand: Demand, row: int, pods: Victims
-) -> tuple[Victims, list[str]]:
-    """Return the pods that have to leave a node, or what is missing even without them.
+def _potential_victims(
+    cache: SchedulerCache, node: str, priority: int
+) -> tuple[Victims, set[ObjectKey]]:
+    """Return a node's lower-priority pods in reprieve order, and the keys that a budget protects.
 
-    As many as possible stay, the first ones before the others.
+    Protected pods are reprieved first, then pods of higher priority, then older pods.
     """
-    nodes, needs = cluster.nodes, cluster.needs(demand)
-    free = {}
-    for name, needed in needs.items():
+    pods = cache.pods_by_node.get(node, {})
+    lower = [key for key, pod in pods.items() if pod.priority < priority]
+    protected = {key for key in lower if _violates_budget(cache, pods[key].info)}
+    lower.sort(key=lambda key: (key not in protected, -pods[key].priority, pods[key].start_time))
+    return [(key, pods[key]) for key in lower], protected
+
+
+def _violates_budget(cache: SchedulerCache, pod: PodInfo) -> bool:
+    """Return whether evicting a pod would violate a PodDisruptionBudget."""
+    return any(
+        namespace == pod.namespace
+        and budget.status.disruptions_allowed <= 0
+        and budget.spec.selector is not None
+        and budget.spec.selector.selector().matches(pod.labels)
+        for (namespace, _), budget in cache.disruption_budgets.items()
+    )
+
+
+def _select_victims_by_dry_run(
+    framework: Framework, pod: PodInfo, row: int, potential: Victims
+) -> tuple[Victims, list[str]]:
+    """Return the victims on a node, or why the pod does not fit even without them.
+
+    Like `SelectVictimsOnNode`, it removes all potential victims and then reprieves as many as
+    possible, in order.
+    """
+    cache = framework.cache
+    with cache.dry_run():
+        for key, _ in potential:
+            cache.remove_pod(key)
+        diagnosis = framework.run_filters(pod)
+        victims: Victims = []
+        for key, victim in potential:
+            cache.add_pod(key, victim)
+            if diagnosis.feasible[row] and not framework.run_filters(pod).feasible[row]:
+                cache.remove_pod(key)
+                victims.append((key, victim))
+        for key, victim in victims:
+            cache.add_pod(key, victim)
+    return victims, diagnosis.reasons_at(row)
+
+
+def _select_victims_by_resources(
+    framework: Framework, pod: PodInfo, row: int, potential: Victims
+) -> tuple[Victims, list[str]]:
+    """Select the same victims as a dry run would, but faster, by adding up resource requests."""
+    nodes = framework.cache.nodes
+    spare = {}
+    for name, request in pod.requests.items():
         column = nodes.column_of(name)
-        left = sum(cluster.needs(pod.demand).get(name, 0) for _, pod in pods)
-        free[name] = int(nodes.allocatable[row, column] - nodes.used[row, column]) + left - needed
-    if missing := [lack_of(name) for name, amount in free.items() if amount < 0]:
-        return [], missing
+        free = int(nodes.allocatable[row, column] - nodes.requested[row, column])
+        releasable = sum(victim.info.requests.get(name, 0) for _, victim in potential)
+        spare[name] = free + releasable - request
+    if reasons := [insufficient_reason(name) for name, amount in spare.items() if amount < 0]:
+        return [], reasons
     victims = []
-    for place, pod in pods:
-        used = cluster.needs(pod.demand)
-        if all(amount >= used.get(name, 0) for name, amount in free.items()):
-            free = {name: amount - used.get(name, 0) for name, amount in free.items()}
+    for key, victim in potential:
+        requests = victim.info.requests
+        if all(amount >= requests.get(name, 0) for name, amount in spare.items()):
+            spare = {name: amount - requests.get(name, 0) for name, amount in spare.items()}
         else:
-            victims.append((place, pod))
+            victims.append((key, victim))
     return victims, []
 
 
-def _victims_by_trial(
-    cluster: Cluster, demand: Demand, row: int, pods: Victims
-) -> tuple[Victims, list[str]]:
-    """Return the same as `_victims_for_room`, with all filters."""
-    with cluster.trial():
-        for place, _ in pods:
-            cluster.remove(place)
-        verdict = judge(cluster, demand)
-        victims: Victims = []
-        for place, pod in pods:
-            cluster.place(place, pod)
-            if verdict.feasible[row] and not judge(cluster, demand).feasible[row]:
-                cluster.remove(place)
-                victims.append((place, pod))
-        for place, pod in victims:
-            cluster.place(place, pod)
-    return victims, verdict.reasons_at(row)
+def _cost(candidate: _Candidate) -> tuple[int, int, int, int, str]:
+    """Return a sort key that ranks candidate nodes like `pickOneNodeForPreemption`.
 
-
-def _cost(victims: Victims, protected: Collection[ObjectKey]) -> tuple[int, int, int, int, str]:
-    """Return how bad it is to delete some pods: the lowest is best.
-
-    Of nodes that are equal otherwise, the one whose most important pod started last is best.
+    It compares budget violations, the highest victim priority, the sum of priorities, and the
+    number of victims. Last, it prefers the node whose highest-priority victims started latest.
     """
-    highest = max(pod.priority for _, pod in victims)
-    oldest = min(pod.since for _, pod in victims if pod.priority == highest)
+    victims = [victim for _, victim in candidate.victims]
+    highest = max(victim.priority for victim in victims)
+    earliest_start = min(victim.start_time for victim in victims if victim.priority == highest)
     return (
-        sum(place in protected for place, _ in victims),
+        candidate.budget_violations,
         highest,
-        sum(pod.priority + 2**31 for _, pod in victims),
+        sum(victim.priority + 2**31 for victim in victims),
         len(victims),
-        "".join(chr(ord("9") - int(digit)) for digit in oldest if digit.isdigit()),
+        "".join(str(9 - int(digit)) for digit in earliest_start if digit.isdigit()),
     )

@@ -1,12 +1,12 @@
-"""The pods that wait for a node: the most important first, then the oldest.
+"""The queue of pending pods: highest priority first, then oldest first.
 
-A pod that fits nowhere is parked until the cluster changes in its favour, and then waits for at
-least its backoff time.
+It has the three parts of kube-scheduler's `PriorityQueue`. An unschedulable pod waits until a
+cluster event may have made it schedulable, and then for the rest of its backoff.
 
-    add -> ready -> take -> bound
+    add -> active -> pop -> bound
              ^        |
              |        v
-         backoff <- parked
+         backoff <- unschedulable
 """
 
 from __future__ import annotations
@@ -19,120 +19,131 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
     from decube.store.types import KeyValue
 
-_BACKOFF_S: Final = 1.0
+_INITIAL_BACKOFF_S: Final = 1.0
 _BACKOFF_S_MAX: Final = 10.0
-_PARKED_S_MAX: Final = 300.0
+_UNSCHEDULABLE_S_MAX: Final = 300.0
 
 
 @dataclass(slots=True, eq=False)
-class Waiting:
-    """A pod without a node. `row` is its last known version, `message` why it waits."""
+class QueuedPod:
+    """A pending pod with its queue state, like `QueuedPodInfo`."""
 
-    place: ObjectKey
+    key: ObjectKey
     uid: str
-    demand: Demand
+    info: PodInfo
     row: KeyValue
-    created: str = ""
+    """The latest stored version of the pod."""
+    creation_timestamp: str = ""
     attempts: int = 0
     message: str = ""
-    not_before_s: float = 0.0
+    """The message last written to its `PodScheduled` condition."""
+    backoff_until_s: float = 0.0
 
 
-class Queue:
-    """All waiting pods. `take` removes them; afterwards they are parked, retried, or bound."""
+class SchedulingQueue:
+    """All pending pods. A popped pod stays a member until it is requeued or removed."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._pods: dict[ObjectKey, Waiting] = {}
-        self._ready: list[tuple[int, str, int, Waiting]] = []
-        self._later: list[tuple[float, int, Waiting]] = []
-        self._parked: dict[ObjectKey, Waiting] = {}
-        self._arrivals = itertools.count()
-        self._woken_s = clock.monotonic_s()
+        self._pods: dict[ObjectKey, QueuedPod] = {}
+        # The heaps may hold pods that were removed or replaced. These are skipped when popped.
+        self._active: list[tuple[int, str, int, QueuedPod]] = []
+        self._backoff: list[tuple[float, int, QueuedPod]] = []
+        self._unschedulable: dict[ObjectKey, QueuedPod] = {}
+        self._sequence = itertools.count()
+        self._flushed_s = clock.monotonic_s()
 
-    def add(self, pod: Waiting) -> None:
-        """Add a pod, or note its new version. It moves only if it demands something else."""
-        known = self._pods.get(pod.place)
-        if known is not None and known.uid == pod.uid and known.demand is pod.demand:
-            known.row = pod.row
+    def add(self, pod: QueuedPod) -> None:
+        """Add or update a pod. An update reactivates it only if its constraints have changed."""
+        old = self._pods.get(pod.key)
+        if old is not None and old.uid == pod.uid and old.info is pod.info:
+            old.row = pod.row
             return
-        self.remove(pod.place)
-        self._pods[pod.place] = pod
-        self._push(pod)
+        self.remove(pod.key)
+        self._pods[pod.key] = pod
+        self._push_active(pod)
 
-    def remove(self, place: ObjectKey) -> None:
-        """Forget a pod."""
-        self._pods.pop(place, None)
-        self._parked.pop(place, None)
+    def remove(self, key: ObjectKey) -> None:
+        """Remove a pod from the queue, if it is there."""
+        self._pods.pop(key, None)
+        self._unschedulable.pop(key, None)
 
-    def _push(self, pod: Waiting) -> None:
-        order = (-pod.demand.spec.priority, pod.created, next(self._arrivals))
-        heapq.heappush(self._ready, (*order, pod))
+    def is_current(self, pod: QueuedPod) -> bool:
+        """Return whether a pod is still in the queue, and was not replaced by an update."""
+        return self._pods.get(pod.key) is pod
 
-    def is_known(self, pod: Waiting) -> bool:
-        """Return whether a pod still waits."""
-        return self._pods.get(pod.place) is pod
-
-    def take(self, number: int) -> list[Waiting]:
-        """Return the next pods. They stay known until they are removed."""
+    def pop(self, count: int) -> list[QueuedPod]:
+        """Return up to `count` pods from the head of the active queue."""
         now = self._clock.monotonic_s()
-        if now - self._woken_s >= _PARKED_S_MAX:
-            self.wake()
-        while self._later and self._later[0][0] <= now:
-            pod = heapq.heappop(self._later)[2]
-            if self.is_known(pod):
-                self._push(pod)
-        found: list[Waiting] = []
-        while self._ready and len(found) < number:
-            pod = heapq.heappop(self._ready)[3]
-            if self.is_known(pod):
-                found.append(pod)
-        return found
+        if now - self._flushed_s >= _UNSCHEDULABLE_S_MAX:
+            self.requeue_unschedulable()
+        while self._backoff and self._backoff[0][0] <= now:
+            pod = heapq.heappop(self._backoff)[-1]
+            if self.is_current(pod):
+                self._push_active(pod)
+        pods: list[QueuedPod] = []
+        while self._active and len(pods) < count:
+            pod = heapq.heappop(self._active)[-1]
+            if self.is_current(pod):
+                pods.append(pod)
+        return pods
 
-    def take_group(self, namespace: str, group: str) -> list[Waiting]:
-        """Return all waiting pods of a group, whatever they wait for."""
-        found = [
+    def pop_group(self, namespace: str, group: str) -> list[QueuedPod]:
+        """Return all pending pods of a pod group, even if they are backing off or unschedulable."""
+        pods = [
             pod
             for pod in self._pods.values()
-            if pod.demand.group == group and pod.demand.namespace == namespace
+            if pod.info.group == group and pod.info.namespace == namespace
         ]
-        for pod in found:
-            self._parked.pop(pod.place, None)
-        return found
+        for pod in pods:
+            self._unschedulable.pop(pod.key, None)
+        return pods
 
-    def retry(self, pod: Waiting) -> None:
-        """Let a pod wait for its backoff time."""
-        if self.is_known(pod):
-            self._delay(pod)
-            heapq.heappush(self._later, (pod.not_before_s, next(self._arrivals), pod))
+    def add_backoff(self, pod: QueuedPod) -> None:
+        """Requeue a popped pod, to be tried again after its backoff."""
+        if self.is_current(pod):
+            self._start_backoff(pod)
+            self._push_backoff(pod)
 
-    def park(self, pod: Waiting) -> None:
-        """Let a pod wait until `wake`."""
-        if self.is_known(pod):
-            self._delay(pod)
-            self._parked[pod.place] = pod
+    def add_unschedulable(self, pod: QueuedPod) -> None:
+        """Set a popped pod aside until `requeue_unschedulable`."""
+        if self.is_current(pod):
+            self._start_backoff(pod)
+            self._unschedulable[pod.key] = pod
 
-    def _delay(self, pod: Waiting) -> None:
-        backoff_s = min(_BACKOFF_S * 2.0**pod.attempts, _BACKOFF_S_MAX)
-        pod.attempts += 1
-        pod.not_before_s = self._clock.monotonic_s() + backoff_s
+    def requeue_unschedulable(self, *, only_pod_dependent: bool = False) -> None:
+        """Move unschedulable pods to the backoff queue, like `MoveAllToActiveOrBackoffQueue`.
 
-    def wake(self, *, only_dependent: bool = False) -> None:
-        """Try parked pods again, or only those for which other pods matter."""
-        if not only_dependent:
-            self._woken_s = self._clock.monotonic_s()
-        for pod in list(self._parked.values()):
-            if pod.demand.depends_on_pods or pod.demand.group or not only_dependent:
-                del self._parked[pod.place]
-                heapq.heappush(self._later, (pod.not_before_s, next(self._arrivals), pod))
+        With `only_pod_dependent`, move only pods that the binding of another pod can help.
+        """
+        if not only_pod_dependent:
+            self._flushed_s = self._clock.monotonic_s()
+        for pod in list(self._unschedulable.values()):
+            if pod.info.depends_on_pods or pod.info.group or not only_pod_dependent:
+                del self._unschedulable[pod.key]
+                self._push_backoff(pod)
 
-    def next_s(self) -> float:
-        """Return the seconds until there is something to take."""
-        if self._ready:
+    def next_pop_in_s(self) -> float:
+        """Return the seconds until `pop` can return a pod, if nothing else happens."""
+        if self._active:
             return 0.0
         now = self._clock.monotonic_s()
-        ends = self._woken_s + _PARKED_S_MAX if self._parked else now + _PARKED_S_MAX
-        return max(0.0, min(ends, self._later[0][0] if self._later else ends) - now)
+        due = (self._flushed_s if self._unschedulable else now) + _UNSCHEDULABLE_S_MAX
+        if self._backoff:
+            due = min(due, self._backoff[0][0])
+        return max(0.0, due - now)
+
+    def _push_active(self, pod: QueuedPod) -> None:
+        order = (-pod.info.priority, pod.creation_timestamp, next(self._sequence))
+        heapq.heappush(self._active, (*order, pod))
+
+    def _push_backoff(self, pod: QueuedPod) -> None:
+        heapq.heappush(self._backoff, (pod.backoff_until_s, next(self._sequence), pod))
+
+    def _start_backoff(self, pod: QueuedPod) -> None:
+        backoff_s = min(_INITIAL_BACKOFF_S * 2.0**pod.attempts, _BACKOFF_S_MAX)
+        pod.attempts += 1
+        pod.backoff_until_s = self._clock.monotonic_s() + backoff_s

@@ -1,4 +1,4 @@
-"""Runs the scheduler: decides about some pods, and binds them with one transaction."""
+"""The scheduler's main loop: pops a batch of pods, schedules them, and binds them in one write."""
 
 from __future__ import annotations
 
@@ -12,168 +12,157 @@ from decube.kit.errors import Compacted
 from decube.kit.portions import in_portions
 from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
-from decube.parts.orchestrator.scheduler.algorithm import Decisions, Failure, Round
-from decube.parts.orchestrator.scheduler.binding import Writer
-from decube.parts.orchestrator.scheduler.cache.cache import Cluster
-from decube.parts.orchestrator.scheduler.event_handlers import KINDS, SCHEDULER, Follower
-from decube.parts.orchestrator.scheduler.queue import Queue
+from decube.parts.orchestrator.scheduler.algorithm import (
+    SchedulingAlgorithm,
+    SchedulingPlan,
+    failure_plan,
+)
+from decube.parts.orchestrator.scheduler.binding import Binder
+from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+from decube.parts.orchestrator.scheduler.event_handlers import WATCHED_KINDS, EventHandlers
+from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
 from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.scheduler.queue import Waiting
+    from decube.parts.orchestrator.scheduler.queue import QueuedPod
     from decube.store.types import Revision
 
-_AT_ONCE: Final = 100
-_BEFORE_OTHERS: Final = 16
-"""The pods to decide about before other tasks of the event loop get their turn."""
+_BATCH_SIZE: Final = 100
+_YIELD_INTERVAL: Final = 16
+"""The number of pods to schedule before yielding to other tasks of the event loop."""
 _log = structlog.get_logger("decube.scheduler")
 
 
+async def schedule_pods(
+    registry: Registry, caches: WatchCaches, clock: Clock, status: ControllerStatus | None = None
+) -> None:
+    """Schedule pods until cancelled. If a watch falls behind, start over with an empty cache."""
+    status = status or ControllerStatus()
+    recorder = EventRecorder(RegistryEventSink(registry, clock, DEFAULT_SCHEDULER), clock)
+    binder = Binder(registry, clock, recorder)
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(recorder.run(), name="scheduler-events")
+        while True:
+            for kind in WATCHED_KINDS:
+                await caches.of(kind).cache.wait_until_loaded()
+            status.failing.clear()
+            try:
+                await Scheduler(caches, clock, binder, status).run()
+            except* Compacted:
+                _log.info("the scheduler's watch was compacted; relisting")
+
+
 class Scheduler:
-    """One running scheduler."""
+    """Watches the cluster, and assigns pending pods to nodes."""
 
     def __init__(
-        self,
-        resources: Registry,
-        feeds: WatchCaches,
-        clock: Clock,
-        status: ControllerStatus | None = None,
+        self, caches: WatchCaches, clock: Clock, binder: Binder, status: ControllerStatus
     ) -> None:
-        self._status = status or ControllerStatus()
-        self._feeds = feeds
-        self._clock = clock
-        self._events = EventRecorder(RegistryEventSink(resources, clock, SCHEDULER), clock)
-        self._writer = Writer(resources, clock, self._events)
-
-    async def run(self) -> None:
-        """Run until cancelled. If changes are missing, everything is read again."""
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._events.run(), name="scheduler-events")
-            while True:
-                for kind in KINDS:
-                    await self._feeds.of(kind).cache.wait_until_loaded()
-                try:
-                    await _Session(self._feeds, self._clock, self._writer, self._status).run()
-                except* Compacted:
-                    _log.info("the scheduler reads all pods again")
-
-
-class _Session:
-    """The scheduler while it sees all changes."""
-
-    def __init__(
-        self, feeds: WatchCaches, clock: Clock, writer: Writer, status: ControllerStatus
-    ) -> None:
+        self._watch_caches = caches
+        self._binder = binder
         self._status = status
-        status.failing.clear()
-        self._feeds = feeds
-        self._writer = writer
-        self._cluster = Cluster()
-        self._queue = Queue(clock)
-        self._follower = Follower(self._cluster, self._queue, status)
-        self._decisions = Decisions(self._cluster)
+        self._cache = SchedulerCache()
+        self._queue = SchedulingQueue(clock)
+        self._handlers = EventHandlers(self._cache, self._queue, status)
+        self._algorithm = SchedulingAlgorithm(self._cache)
         self._changed = asyncio.Event()
-        self._woken = (0, 0)
+        self._capacity_version = self._pods_version = 0
 
     async def run(self) -> None:
-        seen = {}
-        for kind in KINDS:
-            cache = self._feeds.of(kind).cache
-            seen[kind] = cache.revision
-            async for entries in in_portions(cache.entries(), _AT_ONCE):
+        """List and watch all objects, and schedule pods. Raises `Compacted` in a group."""
+        revisions = {}
+        for kind in WATCHED_KINDS:
+            watch_cache = self._watch_caches.of(kind).cache
+            revisions[kind] = watch_cache.revision
+            async for entries in in_portions(watch_cache.entries(), _BATCH_SIZE):
                 for entry in entries:
-                    self._follower.apply(kind, entry.row.key, entry.row)
+                    self._handlers.handle(kind, entry.row.key, entry.row)
         async with asyncio.TaskGroup() as tasks:
-            for kind, revision in seen.items():
-                name = f"scheduler-{kind.resource}"
-                tasks.create_task(self._follow(kind, revision), name=name)
-            tasks.create_task(self._schedule(), name="scheduler")
+            for kind, revision in revisions.items():
+                tasks.create_task(self._watch(kind, revision), name=f"scheduler-{kind.resource}")
+            tasks.create_task(self._schedule_forever(), name="scheduler")
 
-    async def _follow(self, kind: ResourceKind, seen: Revision) -> None:
-        async for events in self._feeds.of(kind).cache.watch(seen):
+    async def _watch(self, kind: ResourceKind, revision: Revision) -> None:
+        async for events in self._watch_caches.of(kind).cache.watch(revision):
             for event in events:
                 entry = event.after or event.before
                 if entry is not None:
                     row = None if event.after is None else event.after.row
-                    self._follower.apply(kind, entry.row.key, row)
+                    self._handlers.handle(kind, entry.row.key, row)
             self._changed.set()
 
-    async def _schedule(self) -> None:
+    async def _schedule_forever(self) -> None:
         while True:
-            self._wake()
-            pods = self._queue.take(_AT_ONCE)
-            if not pods:
-                self._changed.clear()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(self._queue.next_s()):
-                        await self._changed.wait()
+            self._requeue_unschedulable()
+            if pods := self._queue.pop(_BATCH_SIZE):
+                await self._schedule_batch(pods)
                 continue
-            await self._decide(pods)
+            self._changed.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._queue.next_pop_in_s()):
+                    await self._changed.wait()
 
-    def _wake(self) -> None:
-        """Try pods again that may fit now."""
-        cluster = self._cluster
-        before, self._woken = self._woken, (cluster.freed + cluster.outside, cluster.changes)
-        if self._woken != before:
-            self._queue.wake(only_dependent=self._woken[0] == before[0])
+    def _requeue_unschedulable(self) -> None:
+        """Requeue the unschedulable pods that the changes since the last call may have helped."""
+        cache = self._cache
+        capacity_version = cache.removals + cache.infrastructure_version
+        if capacity_version != self._capacity_version:
+            self._queue.requeue_unschedulable()
+        elif cache.pods_version != self._pods_version:
+            self._queue.requeue_unschedulable(only_pod_dependent=True)
+        self._capacity_version, self._pods_version = capacity_version, cache.pods_version
 
-    async def _decide(self, pods: list[Waiting]) -> None:
-        """Decide about pods, and write the result."""
-        found, groups = Round(), set[tuple[str, str]]()
-        for number, pod in enumerate(pods, 1):
-            if number % _BEFORE_OTHERS == 0:
+    async def _schedule_batch(self, pods: list[QueuedPod]) -> None:
+        """Schedule popped pods and write the result. Each pod group is written on its own."""
+        plan, scheduled_groups = SchedulingPlan(), set[tuple[str, str]]()
+        for count, pod in enumerate(pods, 1):
+            if count % _YIELD_INTERVAL == 0:
                 await asyncio.sleep(0)
-            if not self._queue.is_known(pod):
+            if not self._queue.is_current(pod):
                 continue
-            if not pod.demand.group:
-                one = self._decide_one(pod)
-                self._follower.assume(one.bindings)
-                found.add(one)
-            elif (group := (pod.demand.namespace, pod.demand.group)) not in groups:
-                groups.add(group)
-                await self._decide_group(*group)
-        await self._write(found)
+            if not pod.info.group:
+                plan.extend(self._plan([pod], is_group=False))
+            elif (group := (pod.info.namespace, pod.info.group)) not in scheduled_groups:
+                scheduled_groups.add(group)
+                members = self._queue.pop_group(*group)
+                await self._apply(self._plan(members, is_group=True), atomic=True)
+        await self._apply(plan)
 
-    def _decide_one(self, pod: Waiting) -> Round:
-        return self._isolated([pod], lambda: self._decisions.one(pod))
-
-    def _isolated(self, pods: list[Waiting], decide: Callable[[], Round]) -> Round:
-        """Return a decision. After an error, only these pods stay without a node."""
+    def _plan(self, pods: list[QueuedPod], *, is_group: bool) -> SchedulingPlan:
+        """Schedule and assume one pod or one group. An exception fails only these pods."""
+        algorithm = self._algorithm
         try:
-            return decide()
+            plan = algorithm.schedule_group(pods) if is_group else algorithm.schedule_one(pods[0])
         except Exception as error:  # noqa: BLE001 - all other pods must still be scheduled
-            _log.exception("a pod cannot be scheduled", pods=["/".join(pod.place) for pod in pods])
+            _log.exception("failed to schedule a pod", pods=["/".join(pod.key) for pod in pods])
             for pod in pods:
-                self._cluster.remove(pod.place)
+                self._cache.remove_pod(pod.key)
             self._status.errors += 1
-            message = f"the scheduler failed for this pod: {error!r}"
-            return Round(failures=[Failure(pod, message) for pod in pods])
+            return failure_plan(pods, f"the scheduler failed for this pod: {error!r}")
+        for binding in plan.bindings:
+            self._handlers.assume_pod(binding.pod)
+        return plan
 
-    async def _decide_group(self, namespace: str, group: str) -> None:
-        pods = self._queue.take_group(namespace, group)
-        found = self._isolated(pods, lambda: self._decisions.group(pods))
-        self._follower.assume(found.bindings)
-        await self._write(found, together=True)
-
-    async def _write(self, found: Round, *, together: bool = False) -> None:
-        """Write a result. What could not be written is decided again."""
-        revisions = await self._writer.bind(found.bindings, together=together)
-        for (pod, _), revision in zip(found.bindings, revisions, strict=True):
+    async def _apply(self, plan: SchedulingPlan, *, atomic: bool = False) -> None:
+        """Write a plan. Pods whose binding fails go to the backoff queue."""
+        revisions = await self._binder.bind_pods(plan.bindings, atomic=atomic)
+        for (pod, _), revision in zip(plan.bindings, revisions, strict=True):
             if revision:
-                self._follower.confirm(pod, revision)
+                self._handlers.finish_binding(pod, revision)
                 continue
-            self._follower.reject(pod)
-            entry = self._feeds.of(PODS).cache.get(PODS.key(*pod.place))
-            self._follower.apply(PODS, pod.row.key, None if entry is None else entry.row)
-            self._queue.retry(pod)
-        for pod in (*(one[0] for one in found.waiting), *(one.pod for one in found.failures)):
-            self._queue.park(pod)
-        await self._writer.provision(found.waiting)
-        await self._writer.explain(found.failures)
+            self._handlers.forget_pod(pod)
+            entry = self._watch_caches.of(PODS).cache.get(PODS.key(*pod.key))
+            self._handlers.handle(PODS, pod.row.key, None if entry is None else entry.row)
+            self._queue.add_backoff(pod)
+        for binding in plan.delayed:
+            self._queue.add_unschedulable(binding.pod)
+        for failure in plan.failures:
+            self._queue.add_unschedulable(failure.pod)
+        await self._binder.bind_claims(plan.delayed)
+        await self._binder.handle_failures(plan.failures)

@@ -1,4 +1,4 @@
-"""Starts the scheduler with the first node or pod. NumPy is imported only then: it takes 20 MB."""
+"""Starts the scheduler lazily, so that a server without nodes and pods saves NumPy's 20 MB."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Compacted
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import NODES, PODS
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -20,29 +20,28 @@ if TYPE_CHECKING:
 
 
 async def run_scheduler(
-    resources: Registry,
-    feeds: WatchCaches,
+    registry: Registry,
+    caches: WatchCaches,
     clock: Clock,
     status: ControllerStatus | None = None,
 ) -> None:
-    """Choose nodes for pods until cancelled. Only the leader may run it."""
+    """Wait for the first node or pod, then schedule pods until cancelled. Leader only."""
     async with asyncio.TaskGroup() as tasks:
-        waiting = [
-            tasks.create_task(_wait_for_first(feeds.of(kind_of("v1", kind)).cache))
-            for kind in ("Node", "Pod")
+        waiters = [
+            tasks.create_task(_wait_for_first(caches.of(kind).cache)) for kind in (NODES, PODS)
         ]
-        await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-        for task in waiting:
+        await asyncio.wait(waiters, return_when=asyncio.FIRST_COMPLETED)
+        for task in waiters:
             task.cancel()
-    # By a thread, because it takes longer than other tasks should wait.
+    # In a thread, because importing NumPy would block the event loop for too long.
     await asyncio.to_thread(import_module, "decube.parts.orchestrator.scheduler.scheduler")
-    from decube.parts.orchestrator.scheduler.scheduler import Scheduler  # noqa: PLC0415
+    from decube.parts.orchestrator.scheduler.scheduler import schedule_pods  # noqa: PLC0415
 
-    await Scheduler(resources, feeds, clock, status).run()
+    await schedule_pods(registry, caches, clock, status)
 
 
 async def _wait_for_first(cache: Cache[ObjectView]) -> None:
-    """Return when a cache has an object."""
+    """Wait until a watch cache has at least one object."""
     await cache.wait_until_loaded()
     if not len(cache):
         with suppress(Compacted):

@@ -1,4 +1,9 @@
-"""The parts of stored pods and nodes that the scheduler reads."""
+"""The subsets of API types that the scheduler decodes from stored JSON.
+
+Decoding only these fields is several times faster than decoding whole objects, and the cache holds
+far less. Names follow the Go types; a test checks every field against the API's schema. Values that
+only the model's functions read (tolerations, taints, node selectors) keep the model's types.
+"""
 
 from __future__ import annotations
 
@@ -7,15 +12,45 @@ from typing import Literal
 import msgspec
 
 from decube.model.label_selector import LabelSelector
-from decube.parts.orchestrator.model.api import NodeAffinity, Taint, Toleration
+from decube.parts.orchestrator.model.api import NodeAffinity, NodeSelector, Taint, Toleration
+from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 
 
-class _Part(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class _Subset(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     pass
 
 
-class PodTerm(_Part, frozen=True):
-    """Pods, and the label of nodes that says what is near."""
+class OwnerReference(_Subset, frozen=True):
+    """An entry of `metadata.ownerReferences`."""
+
+    kind: str = ""
+    uid: str = ""
+    controller: bool = False
+
+
+class ObjectMeta(_Subset, frozen=True):
+    """The `metadata` of pods, nodes and namespaces."""
+
+    name: str = ""
+    namespace: str = ""
+    uid: str = ""
+    labels: dict[str, str] = {}
+    creation_timestamp: str = ""
+    deletion_timestamp: str = ""
+    owner_references: tuple[OwnerReference, ...] = ()
+
+
+class Namespace(_Subset, frozen=True):
+    """A Namespace, whose labels a `namespaceSelector` matches."""
+
+    metadata: ObjectMeta = ObjectMeta()
+
+
+# Pods
+
+
+class PodAffinityTerm(_Subset, frozen=True):
+    """A selection of pods, and the `topologyKey` that defines co-location with them."""
 
     label_selector: LabelSelector | None = None
     namespaces: tuple[str, ...] = ()
@@ -25,54 +60,34 @@ class PodTerm(_Part, frozen=True):
     mismatch_label_keys: tuple[str, ...] = ()
 
 
-class PreferredPods(_Part, frozen=True):
-    """Pods whose neighbourhood is better by a weight."""
+class WeightedPodAffinityTerm(_Subset, frozen=True):
+    """A preferred pod affinity or anti-affinity term, with its weight."""
 
     weight: int = 0
-    pod_affinity_term: PodTerm = PodTerm()
+    pod_affinity_term: PodAffinityTerm = PodAffinityTerm()
 
 
-class PodAffinity(_Part, frozen=True):
-    """The pods that a pod wants near, or not near."""
+class PodAffinity(_Subset, frozen=True):
+    """The required and preferred terms of `podAffinity` or `podAntiAffinity`."""
 
-    required_during_scheduling_ignored_during_execution: tuple[PodTerm, ...] = ()
-    preferred_during_scheduling_ignored_during_execution: tuple[PreferredPods, ...] = ()
+    required: tuple[PodAffinityTerm, ...] = msgspec.field(
+        default=(), name="requiredDuringSchedulingIgnoredDuringExecution"
+    )
+    preferred: tuple[WeightedPodAffinityTerm, ...] = msgspec.field(
+        default=(), name="preferredDuringSchedulingIgnoredDuringExecution"
+    )
 
 
-class Affinity(_Part, frozen=True):
-    """All that a pod wants of its place."""
+class Affinity(_Subset, frozen=True):
+    """A pod's `spec.affinity`."""
 
     node_affinity: NodeAffinity = {}
     pod_affinity: PodAffinity = PodAffinity()
     pod_anti_affinity: PodAffinity = PodAffinity()
 
 
-class Port(_Part, frozen=True):
-    """A port of a container."""
-
-    host_port: int = 0
-    host_ip: str = msgspec.field(default="", name="hostIP")
-    protocol: str = "TCP"
-
-
-class Amounts(_Part, frozen=True):
-    """What a container or pod needs."""
-
-    requests: dict[str, str] = {}
-    limits: dict[str, str] = {}
-
-
-class Container(_Part, frozen=True):
-    """A container."""
-
-    image: str = ""
-    resources: Amounts = Amounts()
-    ports: tuple[Port, ...] = ()
-    restart_policy: str = ""
-
-
-class Spread(_Part, frozen=True):
-    """How evenly pods are spread."""
+class TopologySpreadConstraint(_Subset, frozen=True):
+    """An entry of a pod's `spec.topologySpreadConstraints`."""
 
     max_skew: int = 1
     topology_key: str = ""
@@ -84,105 +99,272 @@ class Spread(_Part, frozen=True):
     match_label_keys: tuple[str, ...] = ()
 
 
-class Claim(_Part, frozen=True):
-    """A volume's claim."""
+class ContainerPort(_Subset, frozen=True):
+    """The host side of a container's port."""
+
+    host_port: int = 0
+    host_ip: str = msgspec.field(default="", name="hostIP")
+    protocol: str = "TCP"
+
+
+class ResourceRequirements(_Subset, frozen=True):
+    """The `resources` of a container, pod or claim."""
+
+    requests: dict[str, str] = {}
+    limits: dict[str, str] = {}
+
+
+class Container(_Subset, frozen=True):
+    """The fields of a container that affect scheduling."""
+
+    image: str = ""
+    resources: ResourceRequirements = ResourceRequirements()
+    ports: tuple[ContainerPort, ...] = ()
+    restart_policy: str = ""
+
+
+class PersistentVolumeClaimVolumeSource(_Subset, frozen=True):
+    """The `persistentVolumeClaim` of a pod's volume."""
 
     claim_name: str = ""
 
 
-class Volume(_Part, frozen=True):
-    """A volume. An ephemeral one has a claim that is named for the pod."""
+class Volume(_Subset, frozen=True):
+    """A pod's volume. Only claims and generic ephemeral volumes affect scheduling."""
 
     name: str = ""
-    persistent_volume_claim: Claim | None = None
+    persistent_volume_claim: PersistentVolumeClaimVolumeSource | None = None
     ephemeral: dict[str, object] | None = None
 
 
-class Gate(_Part, frozen=True):
-    """What a pod waits for before it is scheduled."""
+class PodSchedulingGate(_Subset, frozen=True):
+    """An entry of a pod's `spec.schedulingGates`."""
 
     name: str = ""
 
 
-class PodSpec(_Part, frozen=True):
-    """What matters of a pod's spec."""
+class PodSpec(_Subset, frozen=True):
+    """The fields of a pod's `spec` that affect scheduling."""
 
     containers: tuple[Container, ...] = ()
     init_containers: tuple[Container, ...] = ()
     node_name: str = ""
-    scheduler_name: str = "default-scheduler"
+    scheduler_name: str = DEFAULT_SCHEDULER
     node_selector: dict[str, str] = {}
     affinity: Affinity = Affinity()
     tolerations: tuple[Toleration, ...] = ()
-    topology_spread_constraints: tuple[Spread, ...] = ()
-    scheduling_gates: tuple[Gate, ...] = ()
+    topology_spread_constraints: tuple[TopologySpreadConstraint, ...] = ()
+    scheduling_gates: tuple[PodSchedulingGate, ...] = ()
     priority: int = 0
     preemption_policy: str = "PreemptLowerPriority"
     overhead: dict[str, str] = {}
-    resources: Amounts = Amounts()
+    resources: ResourceRequirements = ResourceRequirements()
     volumes: tuple[Volume, ...] = ()
 
 
-class Owner(_Part, frozen=True):
-    """An owner of a pod."""
-
-    kind: str = ""
-    uid: str = ""
-    controller: bool = False
-
-
-class Metadata(_Part, frozen=True):
-    """What matters of the metadata of pods and nodes."""
-
-    name: str = ""
-    namespace: str = ""
-    uid: str = ""
-    labels: dict[str, str] = {}
-    creation_timestamp: str = ""
-    deletion_timestamp: str = ""
-    owner_references: tuple[Owner, ...] = ()
-
-
-class PodStatus(_Part, frozen=True):
-    """What matters of a pod's status."""
+class PodStatus(_Subset, frozen=True):
+    """The fields of a pod's `status` that affect scheduling."""
 
     phase: str = ""
     start_time: str = ""
     nominated_node_name: str = ""
 
 
-class Pod(_Part, frozen=True):
-    """A pod."""
+class Pod(_Subset, frozen=True):
+    """The fields of a Pod that affect scheduling."""
 
-    metadata: Metadata = Metadata()
+    metadata: ObjectMeta = ObjectMeta()
     spec: PodSpec = PodSpec()
     status: PodStatus = PodStatus()
 
 
-class NodeSpec(_Part, frozen=True):
-    """What matters of a node's spec."""
+class PodDisruptionBudgetSpec(_Subset, frozen=True):
+    """The `selector` of a PodDisruptionBudget."""
+
+    selector: LabelSelector | None = None
+
+
+class PodDisruptionBudgetStatus(_Subset, frozen=True):
+    """The number of disruptions that a PodDisruptionBudget currently allows."""
+
+    disruptions_allowed: int = 0
+
+
+class PodDisruptionBudget(_Subset, frozen=True):
+    """The fields of a PodDisruptionBudget that preemption reads."""
+
+    spec: PodDisruptionBudgetSpec = PodDisruptionBudgetSpec()
+    status: PodDisruptionBudgetStatus = PodDisruptionBudgetStatus()
+
+
+# Nodes
+
+
+class NodeSpec(_Subset, frozen=True):
+    """The fields of a node's `spec` that affect scheduling."""
 
     unschedulable: bool = False
     taints: tuple[Taint, ...] = ()
 
 
-class Image(_Part, frozen=True):
-    """An image that a node has."""
+class ContainerImage(_Subset, frozen=True):
+    """An entry of a node's `status.images`."""
 
     names: tuple[str, ...] = ()
     size_bytes: int = 0
 
 
-class NodeStatus(_Part, frozen=True):
-    """What matters of a node's status."""
+class NodeStatus(_Subset, frozen=True):
+    """The fields of a node's `status` that affect scheduling."""
 
     allocatable: dict[str, str] = {}
-    images: tuple[Image, ...] = ()
+    images: tuple[ContainerImage, ...] = ()
 
 
-class Node(_Part, frozen=True):
-    """A node."""
+class Node(_Subset, frozen=True):
+    """The fields of a Node that affect scheduling."""
 
-    metadata: Metadata = Metadata()
+    metadata: ObjectMeta = ObjectMeta()
     spec: NodeSpec = NodeSpec()
     status: NodeStatus = NodeStatus()
+
+
+# Storage
+
+
+class StorageObjectMeta(_Subset, frozen=True):
+    """The `metadata` of volumes and claims. Unlike for pods, annotations are needed."""
+
+    name: str = ""
+    annotations: dict[str, str] = {}
+    deletion_timestamp: str = ""
+    owner_references: tuple[OwnerReference, ...] = ()
+
+
+class StorageObjectStatus(_Subset, frozen=True):
+    """The `status.phase` of a volume or claim."""
+
+    phase: str = ""
+
+
+class PersistentVolumeClaimSpec(_Subset, frozen=True):
+    """The fields of a claim's `spec` that volume binding reads."""
+
+    volume_name: str = ""
+    storage_class_name: str = ""
+    access_modes: tuple[str, ...] = ()
+    resources: ResourceRequirements = ResourceRequirements()
+
+
+class PersistentVolumeClaim(_Subset, frozen=True):
+    """The fields of a PersistentVolumeClaim that affect scheduling."""
+
+    metadata: StorageObjectMeta = StorageObjectMeta()
+    spec: PersistentVolumeClaimSpec = PersistentVolumeClaimSpec()
+    status: StorageObjectStatus = StorageObjectStatus()
+
+
+class ClaimReference(_Subset, frozen=True):
+    """A PersistentVolume's `spec.claimRef`."""
+
+    namespace: str = ""
+    name: str = ""
+
+
+class VolumeNodeAffinity(_Subset, frozen=True):
+    """The nodes from which a PersistentVolume is accessible."""
+
+    required: NodeSelector | None = None
+
+
+class CSIPersistentVolumeSource(_Subset, frozen=True):
+    """A PersistentVolume's `spec.csi`."""
+
+    driver: str = ""
+    volume_handle: str = ""
+
+
+class PersistentVolumeSpec(_Subset, frozen=True):
+    """The fields of a PersistentVolume's `spec` that volume binding reads."""
+
+    capacity: dict[str, str] = {}
+    storage_class_name: str = ""
+    access_modes: tuple[str, ...] = ()
+    claim_ref: ClaimReference | None = None
+    node_affinity: VolumeNodeAffinity = VolumeNodeAffinity()
+    csi: CSIPersistentVolumeSource | None = None
+
+
+class PersistentVolume(_Subset, frozen=True):
+    """The fields of a PersistentVolume that affect scheduling."""
+
+    metadata: StorageObjectMeta = StorageObjectMeta()
+    spec: PersistentVolumeSpec = PersistentVolumeSpec()
+    status: StorageObjectStatus = StorageObjectStatus()
+
+
+class TopologySelectorLabelRequirement(_Subset, frozen=True):
+    """A node label and its allowed values."""
+
+    key: str = ""
+    values: tuple[str, ...] = ()
+
+
+class TopologySelectorTerm(_Subset, frozen=True):
+    """An entry of a StorageClass's `allowedTopologies`."""
+
+    match_label_expressions: tuple[TopologySelectorLabelRequirement, ...] = ()
+
+
+class StorageClass(_Subset, frozen=True):
+    """The fields of a StorageClass that affect scheduling."""
+
+    provisioner: str = ""
+    volume_binding_mode: str = "Immediate"
+    allowed_topologies: tuple[TopologySelectorTerm, ...] = ()
+
+
+class VolumeNodeResources(_Subset, frozen=True):
+    """The maximum number of volumes of one CSI driver on a node."""
+
+    count: int | None = None
+
+
+class CSINodeDriver(_Subset, frozen=True):
+    """A CSI driver that is installed on a node."""
+
+    name: str = ""
+    allocatable: VolumeNodeResources = VolumeNodeResources()
+
+
+class CSINodeSpec(_Subset, frozen=True):
+    """The CSI drivers of a node. As in Kubernetes, an empty list is stored as null."""
+
+    drivers: tuple[CSINodeDriver, ...] | None = ()
+
+
+class CSINode(_Subset, frozen=True):
+    """The fields of a CSINode that limit the number of volumes on a node."""
+
+    spec: CSINodeSpec = CSINodeSpec()
+
+
+class CSIDriverSpec(_Subset, frozen=True):
+    """Whether a CSI driver publishes CSIStorageCapacity objects."""
+
+    storage_capacity: bool = False
+
+
+class CSIDriver(_Subset, frozen=True):
+    """The fields of a CSIDriver that affect scheduling."""
+
+    spec: CSIDriverSpec = CSIDriverSpec()
+
+
+class CSIStorageCapacity(_Subset, frozen=True):
+    """The free capacity of a storage class in a topology segment."""
+
+    node_topology: LabelSelector | None = None
+    storage_class_name: str = ""
+    capacity: str = ""
+    maximum_volume_size: str = ""

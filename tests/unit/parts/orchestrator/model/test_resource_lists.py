@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     resource_values,
 )
-from decube.parts.orchestrator.scheduler.pod_info import Demands
+from decube.parts.orchestrator.scheduler.pod_info import PodInfoCache
 from decube.parts.orchestrator.scheduler.structs import Pod
 
 if TYPE_CHECKING:
@@ -76,8 +76,8 @@ def test_pod_requests(case: str) -> None:
 def test_the_scheduler_counts_the_same_requests(case: str) -> None:
     """It counted a pod-level limit as the request, so the pod did not fit on a small node."""
     spec, expected = CASES[case]
-    demand = Demands().of(msgspec.convert({"spec": spec}, Pod))
-    assert demand.requests == resource_values(parse_resources(expected))
+    pod_info = PodInfoCache().get(msgspec.convert({"spec": spec}, Pod))
+    assert pod_info.requests == resource_values(parse_resources({**expected, "pods": "1"}))
 
 
 def test_overhead_is_added_only_to_limited_resources() -> None:

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 from tests.support.slow_scheduler import HOSTNAME, PREFERRED, REQUIRED, ZONE, Object, SlowCluster
 
-from decube.parts.orchestrator.scheduler.cache.cache import Cluster, Placed
-from decube.parts.orchestrator.scheduler.choosing import Chooser
-from decube.parts.orchestrator.scheduler.pod_info import Demands
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
+from decube.parts.orchestrator.scheduler.framework import Framework
+from decube.parts.orchestrator.scheduler.pod_info import PodInfoCache
 from decube.parts.orchestrator.scheduler.structs import Node, Pod
 
 
@@ -102,29 +102,29 @@ def random_term(random: Random) -> Object:
 def test_decisions_are_those_of_the_slow_scheduler(seed: int) -> None:
     random = Random(seed)  # noqa: S311 - repeatable
     nodes = [random_node(random, number) for number in range(random.randint(1, 8))]
-    slow, cluster, demands = SlowCluster(nodes), Cluster(), Demands()
-    chooser = Chooser(cluster)
+    slow, cache, pod_infos = SlowCluster(nodes), SchedulerCache(), PodInfoCache()
+    framework = Framework(cache)
     for node in nodes:
-        cluster.nodes.set(msgspec.convert(node, Node))
+        cache.nodes.set(msgspec.convert(node, Node))
     templates = [random_pod(random) for _ in range(6)]
     for number in range(25):
         if random.random() < 0.1:
-            place = random.randrange(len(nodes))
-            nodes[place] = random_node(random, place)
-            cluster.nodes.set(msgspec.convert(nodes[place], Node))
+            index = random.randrange(len(nodes))
+            nodes[index] = random_node(random, index)
+            cache.nodes.set(msgspec.convert(nodes[index], Node))
         pod = deepcopy(random.choice(templates))
         pod["metadata"]["name"] = f"pod-{number}"
-        demand = demands.of(msgspec.convert(pod, Pod))
-        choice = chooser.choose(demand)
+        pod_info = pod_infos.get(msgspec.convert(pod, Pod))
+        result = framework.schedule_pod(pod_info)
         reasons = Counter(reason for node in nodes for reason in slow.reasons(pod, node))
-        assert choice.verdict.reasons() == reasons
-        if not choice.node:
+        assert result.diagnosis.reasons() == reasons
+        if not result.node:
             assert slow.best(pod) == set()
             continue
-        assert choice.node in slow.best(pod)
-        pod["spec"]["nodeName"] = choice.node
+        assert result.node in slow.best(pod)
+        pod["spec"]["nodeName"] = result.node
         slow.pods.append(pod)
-        cluster.place(("", pod["metadata"]["name"]), Placed(demand, choice.node))
+        cache.add_pod(("", pod["metadata"]["name"]), AssignedPod(pod_info, result.node))
         if random.random() < 0.2:
             gone = slow.pods.pop(random.randrange(len(slow.pods)))
-            cluster.remove(("", gone["metadata"]["name"]))
+            cache.remove_pod(("", gone["metadata"]["name"]))

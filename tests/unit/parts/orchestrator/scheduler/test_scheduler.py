@@ -6,7 +6,6 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 from tests.support.slow_scheduler import REQUIRED
 from tests.support.stores import embedded
 from tests.support.waiting import WAIT_S_MAX
@@ -21,13 +20,14 @@ from decube.parts.orchestrator.model.kinds import (
     STORAGE_CLASSES,
     kind_of,
 )
+from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.registry.batches import BatchUpdate
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row
+from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 from decube.parts.orchestrator.scheduler.start import run_scheduler
-from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -42,15 +42,15 @@ NODES = kind_of("v1", "Node")
 class Cluster:
     """A store with a running scheduler."""
 
-    def __init__(self, store: Store, resources: Registry, feeds: WatchCaches) -> None:
+    def __init__(self, store: Store, registry: Registry, caches: WatchCaches) -> None:
         self.store = store
-        self.resources = resources
-        self._feeds = feeds
+        self.registry = registry
+        self._feeds = caches
 
     async def node(self, name: str, cpu: str = "2") -> None:
-        await self.resources.create(NODES, {"metadata": {"name": name}}, WriteOptions())
+        await self.registry.create(NODES, {"metadata": {"name": name}}, WriteOptions())
         status = {"allocatable": {"cpu": cpu, "memory": "4Gi", "pods": "10"}}
-        await self.resources.update(
+        await self.registry.update(
             NODES,
             ("", name),
             lambda node: {**node, "status": status},
@@ -61,7 +61,7 @@ class Cluster:
         container = {"name": "main", "image": "web", "resources": {"requests": {"cpu": "1"}}}
         metadata = {"name": name, "namespace": "default", "labels": labels or {}}
         pod = {"metadata": metadata, "spec": {"containers": [container], **spec}}
-        await self.resources.create(PODS, pod, WriteOptions())
+        await self.registry.create(PODS, pod, WriteOptions())
 
     async def when(self, kind: ResourceKind, holds: Callable[[Object], Any]) -> Object:
         """Return the first object for which a condition holds."""
@@ -89,14 +89,14 @@ class Cluster:
 async def cluster() -> AsyncIterator[Cluster]:
     async with embedded() as store:
         clock = SystemClock()
-        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
+        registry, caches = Registry(store, clock, SequentialIds()), WatchCaches(store)
         spaces = kind_of("v1", "Namespace")
-        await resources.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
+        await registry.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
         tasks = [
-            asyncio.create_task(feeds.run()),
-            asyncio.create_task(run_scheduler(resources, feeds, clock)),
+            asyncio.create_task(caches.run()),
+            asyncio.create_task(run_scheduler(registry, caches, clock)),
         ]
-        yield Cluster(store, resources, feeds)
+        yield Cluster(store, registry, caches)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -135,12 +135,12 @@ async def test_gates_and_other_schedulers_are_respected(cluster: Cluster) -> Non
     await cluster.pod("last")
     assert await cluster.node_of("last") == "node-1"
     for name in ("gated", "foreign"):
-        assert "nodeName" not in (await cluster.resources.get(PODS, "default", name))["spec"]
+        assert "nodeName" not in (await cluster.registry.get(PODS, "default", name))["spec"]
 
     def open_gate(pod: Object) -> Object:
         return {**pod, "spec": {**pod["spec"], "schedulingGates": []}}
 
-    await cluster.resources.update(PODS, ("default", "gated"), open_gate, WriteOptions())
+    await cluster.registry.update(PODS, ("default", "gated"), open_gate, WriteOptions())
     assert await cluster.node_of("gated") == "node-1"
 
 
@@ -170,14 +170,14 @@ async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
         "provisioner": "example.com/disks",
         "volumeBindingMode": "WaitForFirstConsumer",
     }
-    await cluster.resources.create(STORAGE_CLASSES, kind, WriteOptions())
+    await cluster.registry.create(STORAGE_CLASSES, kind, WriteOptions())
     spec = {
         "storageClassName": "disks",
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": "1Gi"}},
     }
     claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": spec}
-    await cluster.resources.create(PERSISTENT_VOLUME_CLAIMS, claim, WriteOptions())
+    await cluster.registry.create(PERSISTENT_VOLUME_CLAIMS, claim, WriteOptions())
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     await cluster.pod("a", volumes=[volume])
     claim = await cluster.when(
@@ -194,15 +194,15 @@ async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
             "csi": {"driver": "example.com", "volumeHandle": "1"},
         },
     }
-    await cluster.resources.create(PERSISTENT_VOLUMES, disk, WriteOptions())
+    await cluster.registry.create(PERSISTENT_VOLUMES, disk, WriteOptions())
     place = ("default", "data")
-    await cluster.resources.update(
+    await cluster.registry.update(
         PERSISTENT_VOLUME_CLAIMS,
         place,
         lambda claim: {**claim, "spec": {**claim["spec"], "volumeName": "disk"}},
         WriteOptions(),
     )
-    await cluster.resources.update(
+    await cluster.registry.update(
         PERSISTENT_VOLUME_CLAIMS,
         place,
         lambda claim: {**claim, "status": {"phase": "Bound"}},
@@ -223,6 +223,6 @@ async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> No
         return {**pod, "spec": spec}
 
     row = await read_row(cluster.store, PODS, "default", "wrong")
-    assert await cluster.resources.update_many(PODS, [BatchUpdate(row, spoil)])
+    assert await cluster.registry.update_many(PODS, [BatchUpdate(row, spoil)])
     await cluster.pod("right")
     assert await cluster.node_of("right") == "node-1"

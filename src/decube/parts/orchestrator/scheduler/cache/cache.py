@@ -1,136 +1,148 @@
-"""The state from which the scheduler decides: nodes, and the pods that are or will be on them."""
+"""The state from which the scheduler decides: nodes, their pods, and storage objects.
+
+A pod counts on a node from the moment the scheduler picks that node: while it is assumed (its
+binding is being written), while it waits for volumes, and while it is nominated for preemption.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from decube.parts.orchestrator.model.resource_lists import POD_COUNT
-from decube.parts.orchestrator.scheduler.budgets import Budgets
 from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
-from decube.parts.orchestrator.scheduler.cache.pod_counts import Tallies
-from decube.parts.orchestrator.scheduler.plugins.image_locality import Images
-from decube.parts.orchestrator.scheduler.plugins.node_affinity import Matching
-from decube.parts.orchestrator.scheduler.plugins.node_resources import Room
-from decube.parts.orchestrator.scheduler.plugins.volume_binding import Volumes
+from decube.parts.orchestrator.scheduler.cache.pod_counts import PodCounts
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.cache.node_table import Numbers
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
-    from decube.parts.orchestrator.scheduler.structs import Port
+    from decube.parts.orchestrator.scheduler import structs
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeValues
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
-_ROWS_KEPT: Final = 1000
+_DIRTY_ROWS_MAX: Final = 1000
 
 
-class Placed(NamedTuple):
-    """A pod on a node. `since` is when it started."""
+class AssignedPod(NamedTuple):
+    """A pod that counts on a node: bound, assumed or nominated."""
 
-    demand: Demand
+    info: PodInfo
     node: str
     uid: str = ""
-    since: str = ""
+    start_time: str = ""
 
     @property
     def priority(self) -> int:
-        """How important the pod is."""
-        return self.demand.spec.priority
+        """The pod's `spec.priority`."""
+        return self.info.priority
 
 
-class Cluster:
-    """Nodes and placed pods. `freed` rises whenever a pod may fit that did not fit before."""
+@dataclass(slots=True)
+class StorageObjects:
+    """The objects that the volume plugins read. `version` rises with every change."""
+
+    claims: dict[ObjectKey, structs.PersistentVolumeClaim] = field(default_factory=dict)
+    volumes: dict[str, structs.PersistentVolume] = field(default_factory=dict)
+    classes: dict[str, structs.StorageClass] = field(default_factory=dict)
+    csi_nodes: dict[str, structs.CSINode] = field(default_factory=dict)
+    drivers: dict[str, structs.CSIDriver] = field(default_factory=dict)
+    capacities: dict[ObjectKey, structs.CSIStorageCapacity] = field(default_factory=dict)
+    version: int = 0
+
+
+class SchedulerCache:
+    """Nodes, the pods assigned to them, and the indexes over these pods that plugins read."""
 
     def __init__(self) -> None:
         self.nodes = NodeTable()
-        self.tallies = Tallies(self.nodes)
-        self.pods: dict[ObjectKey, Placed] = {}
-        self.on_node: dict[str, dict[ObjectKey, Placed]] = {}
-        self.priorities: Counter[int] = Counter()
-        self.freed = 0
-        self.changes = 0
-        self.touched = RowLog()
-        self.matching = Matching(self.nodes)
-        self.images = Images(self.nodes)
-        self.volumes = Volumes(self.nodes)
-        self.budgets = Budgets()
-        self.room = Room(self)
-        self.ports: dict[tuple[str, int], dict[int, list[str]]] = {}
-        """The addresses at which each port is in use, by row."""
+        self.storage = StorageObjects()
+        self.disruption_budgets: dict[ObjectKey, structs.PodDisruptionBudget] = {}
+        self.pods: dict[ObjectKey, AssignedPod] = {}
+        self.pods_by_node: dict[str, dict[ObjectKey, AssignedPod]] = {}
+        self.pod_counts = PodCounts(self.nodes)
+        self.host_ports: dict[tuple[str, int], dict[int, list[str]]] = {}
+        """By protocol and port number, and then by row: the host IPs on which the port is used."""
+        self.claim_users: dict[ObjectKey, Counter[int]] = {}
+        """By claim, and then by row: the number of pods that use the claim."""
+        self.dirty_rows = DirtyRowLog()
+        self.pods_version = 0
+        """Rises whenever a pod is added or removed."""
+        self.removals = 0
+        """Rises whenever a pod frees resources, so that an unschedulable pod may fit."""
+        self._pods_by_priority: Counter[int] = Counter()
 
-    def place(self, place: ObjectKey, pod: Placed) -> None:
-        """Count a pod on its node, instead of where it was before."""
-        before = self.pods.get(place)
-        if before is not None and before[:3] == pod[:3]:
-            self.pods[place] = self.on_node[pod.node][place] = pod
+    @property
+    def infrastructure_version(self) -> int:
+        """Rises with every change of a node or a storage object."""
+        return self.nodes.version + self.storage.version
+
+    def add_pod(self, key: ObjectKey, pod: AssignedPod) -> None:
+        """Count a pod on its node, replacing its previous version."""
+        old = self.pods.get(key)
+        if old is not None and (old.info, old.node, old.uid) == (pod.info, pod.node, pod.uid):
+            self.pods[key] = self.pods_by_node[pod.node][key] = pod
             return
-        if before is not None:
-            self.remove(place)
-        self.pods[place] = self.on_node.setdefault(pod.node, {})[place] = pod
-        self._count(pod, 1)
+        if old is not None:
+            self.remove_pod(key)
+        self.pods[key] = self.pods_by_node.setdefault(pod.node, {})[key] = pod
+        self._update_indexes(pod, 1)
 
-    def remove(self, place: ObjectKey) -> Placed | None:
-        """Count a pod no more, and return it."""
-        pod = self.pods.pop(place, None)
+    def remove_pod(self, key: ObjectKey) -> AssignedPod | None:
+        """Remove a pod from its node and return it, None if it was not on a node."""
+        pod = self.pods.pop(key, None)
         if pod is not None:
-            pods = self.on_node[pod.node]
-            del pods[place]
-            if not pods:
-                del self.on_node[pod.node]
-            self._count(pod, -1)
-            self.freed += 1
+            on_node = self.pods_by_node[pod.node]
+            del on_node[key]
+            if not on_node:
+                del self.pods_by_node[pod.node]
+            self._update_indexes(pod, -1)
+            self.removals += 1
         return pod
 
-    def has_less_important(self, demand: Demand) -> bool:
-        """Return whether any pod is less important than one with a demand."""
-        return any(
-            number and priority < demand.spec.priority
-            for priority, number in self.priorities.items()
-        )
+    def has_pod_below(self, priority: int) -> bool:
+        """Return whether any pod on a node has a lower priority than the given one."""
+        return any(count and lower < priority for lower, count in self._pods_by_priority.items())
 
     @contextmanager
-    def trial(self) -> Iterator[None]:
-        """Remove and place pods to see what happens. In the end, all must be as before."""
-        before = self.freed, self.changes
+    def dry_run(self) -> Iterator[None]:
+        """Let a block remove pods without changing the versions. It must add them back."""
+        versions = self.removals, self.pods_version
         try:
             yield
         finally:
-            self.freed, self.changes = before
+            self.removals, self.pods_version = versions
 
-    def _count(self, pod: Placed, number: int) -> None:
-        row = self.nodes.row_of(pod.node)
-        for name, amount in self.needs(pod.demand).items():
-            self.nodes.used[row, self.nodes.column_of(name)] += number * amount
-        self.nodes.compared[row] += [number * one for one in pod.demand.compared]
-        self.tallies.add(pod.demand, row, number)
-        self.volumes.uses.count(pod.demand, row, number)
-        for port in pod.demand.ports:
-            addresses = self.ports.setdefault(key_of(port), {}).setdefault(row, [])
-            if number > 0:
-                addresses.append(port.host_ip)
+    def _update_indexes(self, pod: AssignedPod, delta: int) -> None:
+        info, nodes = pod.info, self.nodes
+        row = nodes.row_of(pod.node)
+        for name, amount in info.requests.items():
+            nodes.requested[row, nodes.column_of(name)] += delta * amount
+        nodes.non_zero_requested[row] += [delta * amount for amount in info.non_zero_requests]
+        self.pod_counts.update(info, row, delta)
+        for claim in info.claims:
+            users = self.claim_users.setdefault((info.namespace, claim), Counter())
+            users[row] += delta
+            if not users[row]:
+                del users[row]
+            if not users:
+                del self.claim_users[info.namespace, claim]
+        for port in info.host_ports:
+            by_row = self.host_ports.setdefault((port.protocol, port.host_port), {})
+            if delta > 0:
+                by_row.setdefault(row, []).append(port.host_ip)
             else:
-                addresses.remove(port.host_ip)
-        self.priorities[pod.priority] += number
-        self.touched.add(row)
-        self.changes += 1
-
-    @property
-    def outside(self) -> int:
-        """Rises with every change of nodes and volumes."""
-        return self.nodes.version + self.volumes.version
-
-    @staticmethod
-    def needs(demand: Demand) -> Mapping[str, int]:
-        """Return what a pod uses of each resource; itself is one of the pods."""
-        return {**demand.requests, POD_COUNT: 1}
+                by_row[row].remove(port.host_ip)
+        self._pods_by_priority[info.priority] += delta
+        self.dirty_rows.add(row)
+        self.pods_version += 1
 
 
-class RowLog:
-    """The rows of nodes whose pods changed, in order. Only the latest ones are kept."""
+class DirtyRowLog:
+    """A bounded log of the node rows whose pods changed. `start` is the oldest position kept."""
 
     def __init__(self) -> None:
         self.start = 0
@@ -138,21 +150,16 @@ class RowLog:
 
     @property
     def end(self) -> int:
-        """The number of all changes."""
+        """The position after the newest entry."""
         return self.start + len(self._rows)
 
     def add(self, row: int) -> None:
-        """Add a row."""
-        if len(self._rows) >= _ROWS_KEPT:
-            del self._rows[: _ROWS_KEPT // 2]
-            self.start += _ROWS_KEPT // 2
+        """Append a row. If the log is full, its older half is dropped."""
+        if len(self._rows) >= _DIRTY_ROWS_MAX:
+            del self._rows[: _DIRTY_ROWS_MAX // 2]
+            self.start += _DIRTY_ROWS_MAX // 2
         self._rows.append(row)
 
-    def since(self, seen: int) -> Numbers:
-        """Return the rows after a number of changes."""
-        return np.array(self._rows[seen - self.start :])
-
-
-def key_of(port: Port) -> tuple[str, int]:
-    """Return the protocol and number of a port."""
-    return port.protocol, port.host_port
+    def since(self, position: int) -> NodeValues:
+        """Return the rows that were logged from a position on."""
+        return np.array(self._rows[position - self.start :])

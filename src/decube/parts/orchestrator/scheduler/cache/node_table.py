@@ -1,12 +1,12 @@
-"""The table of nodes: one row each, as arrays, so that a pod is compared with all nodes at once.
+"""All nodes as rows of NumPy arrays, so that a plugin evaluates a pod on all nodes at once.
 
-    row  name    exists  allocatable          used
+    row  name    exists  allocatable          requested
                          cpu   memory  pods   cpu   memory  pods
     0    node-1  True    4000  8 GiB   110    2500  3 GiB   12
     1    node-2  True    4000  8 GiB   110    100   1 GiB   3
     2            False   0     0       0      0     0       0
 
-A name keeps its row while pods are on the node, also when the node itself is gone.
+A deleted node keeps its row while pods are still assigned to it.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
@@ -25,42 +26,41 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.scheduler.structs import Node
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from numpy.typing import NDArray
+    from collections.abc import Callable
 
     from decube.parts.orchestrator.model.api import Taint
 
-    Flags = NDArray[np.bool_]
-    Numbers = NDArray[np.int64]
-
-_ROWS: Final = 64
-_ABSENT: Final = Node()
+NodeMask = NDArray[np.bool_]
+"""A boolean for each row of the node table."""
+NodeValues = NDArray[np.int64]
+"""An integer for each row of the node table."""
+_INITIAL_ROWS: Final = 64
+_NO_NODE: Final = Node()
 
 
 class NodeTable:
-    """All nodes. `version` rises with every change of a node, `size` when there are more rows."""
+    """The nodes and their resources, one row each. `version` rises whenever a node changes."""
 
     def __init__(self) -> None:
         self.rows: dict[str, int] = {}
-        self.nodes = [_ABSENT] * _ROWS
-        self.names = [""] * _ROWS
-        self._free = list(reversed(range(_ROWS)))
+        self.nodes = [_NO_NODE] * _INITIAL_ROWS
+        self.names = [""] * _INITIAL_ROWS
+        self._free_rows = list(reversed(range(_INITIAL_ROWS)))
         self.columns = {CPU: 0, MEMORY: 1, POD_COUNT: 2}
-        self.exists: Flags = np.zeros(_ROWS, np.bool_)
-        self.allocatable: Numbers = np.zeros((_ROWS, len(self.columns)), np.int64)
-        self.used: Numbers = np.zeros_like(self.allocatable)
-        self.compared: Numbers = np.zeros((_ROWS, 2), np.int64)
-        """The processor time and memory that count when nodes are compared."""
-        self.taints: Numbers = np.zeros(_ROWS, np.int64)
-        """The number of the node's taints in `taint_sets`."""
+        self.exists: NodeMask = np.zeros(_INITIAL_ROWS, np.bool_)
+        self.allocatable: NodeValues = np.zeros((_INITIAL_ROWS, len(self.columns)), np.int64)
+        self.requested: NodeValues = np.zeros_like(self.allocatable)
+        self.non_zero_requested: NodeValues = np.zeros((_INITIAL_ROWS, 2), np.int64)
+        """The sums of the pods' `non_zero_requests`: CPU and memory."""
         self.taint_sets: list[tuple[Taint, ...]] = [()]
+        """The distinct values of `spec.taints`."""
+        self.taint_set_index: NodeValues = np.zeros(_INITIAL_ROWS, np.int64)
         self.version = 0
-        self._domains: dict[str, Numbers] = {}
+        self._domains: dict[str, NodeValues] = {}
 
     @property
     def size(self) -> int:
-        """The number of rows."""
+        """The number of rows, including unused ones."""
         return len(self.names)
 
     @property
@@ -68,100 +68,118 @@ class NodeTable:
         """The number of nodes."""
         return int(np.count_nonzero(self.exists))
 
-    def set(self, node: Node) -> bool:
-        """Add or change a node. Returns whether anything changed that matters."""
+    def set(self, node: Node) -> None:
+        """Add or update a node. A heartbeat does not count as a change."""
         row = self.row_of(node.metadata.name)
-        before = self.nodes[row]
-        if self.exists[row] and _facts(before) == _facts(node):
-            return False
+        if self.exists[row] and _scheduling_fields(self.nodes[row]) == _scheduling_fields(node):
+            return
         self.nodes[row] = node
         self.exists[row] = True
-        amounts = resource_values(parse_resources(node.status.allocatable))
-        columns = [self.column_of(name) for name in amounts]
+        allocatable = resource_values(parse_resources(node.status.allocatable))
+        columns = [self.column_of(name) for name in allocatable]
         self.allocatable[row] = 0
-        self.allocatable[row, columns] = list(amounts.values())
+        self.allocatable[row, columns] = list(allocatable.values())
         taints = tuple(map(_without_time, node.spec.taints))
         if taints not in self.taint_sets:
             self.taint_sets.append(taints)
-        self.taints[row] = self.taint_sets.index(taints)
-        self._changed()
-        return True
+        self.taint_set_index[row] = self.taint_sets.index(taints)
+        self._invalidate()
 
     def remove(self, name: str) -> None:
-        """Remove a node."""
+        """Mark a node as deleted."""
         row = self.rows.get(name)
         if row is not None and self.exists[row]:
             self.exists[row] = False
-            self.nodes[row] = _ABSENT
-            self._changed()
-
-    def _changed(self) -> None:
-        self.version += 1
-        self._domains.clear()
+            self.nodes[row] = _NO_NODE
+            self._invalidate()
 
     def row_of(self, name: str) -> int:
-        """Return the row of a name, a new one if it has none."""
+        """Return the row of a node name, allocating one if necessary."""
         row = self.rows.get(name)
         if row is None:
-            if not self._free:
-                self._make_room()
-                rows = reversed(range(self.size))
-                self._free = [row for row in rows if not self.names[row]]
-            row = self._free.pop()
+            if not self._free_rows:
+                self._reclaim_or_grow()
+                self._free_rows = [row for row in reversed(range(self.size)) if not self.names[row]]
+            row = self._free_rows.pop()
             self.rows[name], self.names[row] = row, name
         return row
 
     def column_of(self, resource: str) -> int:
-        """Return the column of a resource, a new one if it has none."""
+        """Return the column of a resource name, allocating one if necessary."""
         column = self.columns.setdefault(resource, len(self.columns))
         if column == self.allocatable.shape[1]:
-            wider = ((0, 0), (0, 1))
-            self.allocatable, self.used = np.pad(self.allocatable, wider), np.pad(self.used, wider)
+            one_more_column = ((0, 0), (0, 1))
+            self.allocatable = np.pad(self.allocatable, one_more_column)
+            self.requested = np.pad(self.requested, one_more_column)
         return column
 
-    def _make_room(self) -> None:
-        """Free the rows of nodes that are gone, or double the number of rows."""
-        for row in np.flatnonzero(~self.exists & (self.used[:, self.columns[POD_COUNT]] == 0)):
+    def full_mask(self, *, value: bool) -> NodeMask:
+        """Return a mask with the same value for every row."""
+        return (np.ones if value else np.zeros)(self.size, np.bool_)
+
+    def mask_where(self, predicate: Callable[[Node], bool]) -> NodeMask:
+        """Return a mask of the existing nodes that satisfy a predicate."""
+        mask = np.zeros(self.size, np.bool_)
+        for row in np.flatnonzero(self.exists):
+            mask[row] = predicate(self.nodes[row])
+        return mask
+
+    def domains(self, topology_key: str) -> NodeValues:
+        """Return the id of each node's topology domain: equal label values have equal ids.
+
+        Nodes without the label have the id 0.
+        """
+        domains = self._domains.get(topology_key)
+        if domains is None:
+            ids: dict[str, int] = {}
+            domains = np.zeros(self.size, np.int64)
+            for row in np.flatnonzero(self.exists):
+                value = self.nodes[row].metadata.labels.get(topology_key)
+                if value is not None:
+                    domains[row] = ids.setdefault(value, len(ids) + 1)
+            self._domains[topology_key] = domains
+        return domains
+
+    def sum_by_domain(self, topology_key: str, counts: NodeValues) -> NodeValues:
+        """Return for each node the sum of `counts` in its topology domain, 0 without a domain."""
+        domains = self.domains(topology_key)
+        sums = np.bincount(domains, counts)
+        sums[0] = 0
+        return sums[domains].astype(np.int64)
+
+    def _invalidate(self) -> None:
+        self.version += 1
+        self._domains.clear()
+
+    def _reclaim_or_grow(self) -> None:
+        """Free the rows of deleted nodes. If half of the table stays in use, double its size."""
+        has_no_pods = self.requested[:, self.columns[POD_COUNT]] == 0
+        for row in np.flatnonzero(~self.exists & has_no_pods):
             del self.rows[self.names[row]]
             self.names[row] = ""
         if len(self.rows) < self.size // 2:
             return
-        more = self.size
-        self.names += [""] * more
-        self.nodes += [_ABSENT] * more
-        self.exists, self.taints = np.pad(self.exists, (0, more)), np.pad(self.taints, (0, more))
-        longer = ((0, more), (0, 0))
-        self.allocatable, self.used, self.compared = (
-            np.pad(table, longer) for table in (self.allocatable, self.used, self.compared)
+        extra = self.size
+        self.names += [""] * extra
+        self.nodes += [_NO_NODE] * extra
+        self.exists = np.pad(self.exists, (0, extra))
+        self.taint_set_index = np.pad(self.taint_set_index, (0, extra))
+        self.allocatable, self.requested, self.non_zero_requested = (
+            np.pad(table, ((0, extra), (0, 0)))
+            for table in (self.allocatable, self.requested, self.non_zero_requested)
         )
-        self._changed()
-
-    def domains(self, topology_key: str) -> Numbers:
-        """Return a number for each node that equals those of nodes with the same label; 0: none."""
-        found = self._domains.get(topology_key)
-        if found is None:
-            numbers: dict[str, int] = {}
-            found = np.zeros(self.size, np.int64)
-            for row in np.flatnonzero(self.exists):
-                value = self.nodes[row].metadata.labels.get(topology_key)
-                if value is not None:
-                    found[row] = numbers.setdefault(value, len(numbers) + 1)
-            self._domains[topology_key] = found
-        return found
-
-
-def in_domain(domains: Numbers, counts: Numbers) -> Numbers:
-    """Return the sum of the counts in each node's domain; 0 for nodes without one."""
-    sums = np.bincount(domains, counts)
-    sums[0] = 0
-    return sums[domains].astype(np.int64)
+        self._invalidate()
 
 
 def _without_time(taint: Taint) -> Taint:
-    """Return a taint without `timeAdded`, so that equally tainted nodes share a set."""
-    return {"key": taint["key"], "value": taint.get("value", ""), "effect": taint["effect"]}
+    """Return a taint without `timeAdded`, so that equally tainted nodes share a taint set."""
+    return {
+        "key": taint.get("key", ""),
+        "value": taint.get("value", ""),
+        "effect": taint.get("effect", ""),
+    }
 
 
-def _facts(node: Node) -> tuple[Mapping[str, str], object, Mapping[str, str], object]:
-    """Return what matters of a node: most of its changes are heartbeats."""
+def _scheduling_fields(node: Node) -> tuple[object, ...]:
+    """Return the fields of a node that affect scheduling."""
     return node.metadata.labels, node.spec, node.status.allocatable, node.status.images

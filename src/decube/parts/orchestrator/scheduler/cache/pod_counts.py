@@ -1,138 +1,148 @@
-"""How many pods of each kind are on each node, kept up to date as pods come and go.
+"""Per-node pod counts for inter-pod affinity and topology spreading, updated incrementally.
 
-A tally counts the pods that belong to a set of peers, or the pods that demand a certain neighbour.
-It is made when a pod first asks for it, so clusters without affinity pay nothing.
+Two things are counted: the pods that match a selector, and the pods that have an affinity term. A
+selector is counted from its first use, so a cluster without such constraints pays nothing.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, Numbers
-    from decube.parts.orchestrator.scheduler.pod_info import Demand, Near, Peers
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.pod_info import AffinityTerm, PodInfo, PodSelector
 
-_SETS_MAX: Final = 1000
-Wish = tuple[str, "Near"]
-"""A neighbour that pods on a node demand: near, apart or preferred."""
+_SELECTORS_MAX: Final = 1000
 
 
-class Tallies:
-    """The pods on nodes, by demand, and the tallies made from them."""
+class ExistingTerm(NamedTuple):
+    """An affinity or anti-affinity term of a pod that is already on a node."""
+
+    term: AffinityTerm
+    is_required_anti_affinity: bool
+
+
+class PodCounts:
+    """Counts the pods on each node by selector and by affinity term."""
 
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
-        self._placed: dict[Demand, Counter[int]] = {}
-        self._peers: dict[tuple[Peers, ...], Numbers] = {}
-        self._wishes: dict[Wish, Numbers] = {}
         self._size = nodes.size
-        self.namespaces: dict[str, Mapping[str, str]] = {}
-        # For each demand, what it counts for. Emptied when there is something new to count.
-        self._counted: dict[Demand, list[Numbers]] = {}
-        self._wished: dict[Demand, list[tuple[Wish, Numbers]]] = {}
+        self.namespace_labels: dict[str, Mapping[str, str]] = {}
+        self._rows_by_pod: dict[PodInfo, Counter[int]] = {}
+        self._by_selectors: dict[tuple[PodSelector, ...], NodeValues] = {}
+        self._by_term: dict[ExistingTerm, NodeValues] = {}
+        # Memos of the entries above that concern a pod. Cleared when those entries change.
+        self._selector_counts_of: dict[PodInfo, list[NodeValues]] = {}
+        self._terms_selecting: dict[PodInfo, list[tuple[ExistingTerm, NodeValues]]] = {}
 
     def set_namespace(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """Change the labels of a namespace; None: it is gone."""
-        if self.namespaces.get(name) == labels:
+        """Update the labels of a namespace. None means that it was deleted."""
+        if self.namespace_labels.get(name) == labels:
             return
         if labels is None:
-            del self.namespaces[name]
+            del self.namespace_labels[name]
         else:
-            self.namespaces[name] = labels
-        self._forget()
+            self.namespace_labels[name] = labels
+        self._invalidate()
 
-    def _forget(self) -> None:
-        """Count again when somebody asks."""
-        self._peers.clear()
-        self._counted.clear()
-        self._wished.clear()
+    def update(self, pod: PodInfo, row: int, delta: int) -> None:
+        """Count a pod that was added to a node (`delta` 1) or removed from it (-1)."""
+        self._resize()
+        rows = self._rows_by_pod.setdefault(pod, Counter())
+        rows[row] += delta
+        if not rows[row]:
+            del rows[row]
+        for counts in self._counts_including(pod):
+            counts[row] += delta
+        for term in _terms_of(pod):
+            if term not in self._by_term:
+                self._by_term[term] = np.zeros(self._size, np.int64)
+                self._terms_selecting.clear()
+            self._by_term[term][row] += delta
+        if not rows:
+            self._forget(pod)
 
-    def add(self, demand: Demand, row: int, number: int) -> None:
-        """Count a pod on a node; -1: not any more."""
-        self._fit()
-        on_nodes = self._placed.setdefault(demand, Counter())
-        on_nodes[row] += number
-        if not on_nodes[row]:
-            del on_nodes[row]
-        for tally in self._counted_for(demand):
-            tally[row] += number
-        for wish in _wishes_of(demand):
-            if wish not in self._wishes:
-                self._wishes[wish] = np.zeros(self._size, np.int64)
-                self._wished.clear()
-            self._wishes[wish][row] += number
-        if not on_nodes:
-            self._remove(demand)
+    def matching(self, *selectors: PodSelector) -> NodeValues:
+        """Return the number of pods on each node that match all the selectors."""
+        self._resize()
+        counts = self._by_selectors.get(selectors)
+        if counts is None:
+            if len(self._by_selectors) >= _SELECTORS_MAX:
+                self._by_selectors.clear()
+            counts = np.zeros(self._size, np.int64)
+            for pod, rows in self._rows_by_pod.items():
+                if self.matches(pod, *selectors):
+                    counts[list(rows)] += list(rows.values())
+            self._by_selectors[selectors] = counts
+            self._selector_counts_of.clear()
+        return counts
 
-    def _remove(self, demand: Demand) -> None:
-        """Forget a demand of which there are no more pods."""
-        del self._placed[demand]
-        self._counted.pop(demand, None)
-        for wish in _wishes_of(demand):
-            if wish in self._wishes and not self._wishes[wish].any():
-                del self._wishes[wish]
-                self._wished.clear()
+    def terms_selecting(self, pod: PodInfo) -> list[tuple[ExistingTerm, NodeValues]]:
+        """Return the existing pods' terms that select a pod, each with its count on each node."""
+        self._resize()
+        terms = self._terms_selecting.get(pod)
+        if terms is None:
+            terms = self._terms_selecting[pod] = [
+                (existing, counts)
+                for existing, counts in self._by_term.items()
+                if existing.term.selector.matches(pod, self.namespace_labels)
+            ]
+        return terms
 
-    def _fit(self) -> None:
-        """Make all tallies as long as the table of nodes."""
+    def matches(self, pod: PodInfo, *selectors: PodSelector) -> bool:
+        """Return whether a pod matches all the selectors."""
+        return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
+
+    def _counts_including(self, pod: PodInfo) -> list[NodeValues]:
+        """Return the count arrays of all selectors that match a pod."""
+        arrays = self._selector_counts_of.get(pod)
+        if arrays is None:
+            arrays = self._selector_counts_of[pod] = [
+                counts
+                for selectors, counts in self._by_selectors.items()
+                if self.matches(pod, *selectors)
+            ]
+        return arrays
+
+    def _forget(self, pod: PodInfo) -> None:
+        """Drop the entries of a `PodInfo` whose last pod has left its node."""
+        del self._rows_by_pod[pod]
+        self._selector_counts_of.pop(pod, None)
+        self._terms_selecting.pop(pod, None)
+        for term in _terms_of(pod):
+            if term in self._by_term and not self._by_term[term].any():
+                del self._by_term[term]
+                self._terms_selecting.clear()
+
+    def _invalidate(self) -> None:
+        """Drop the counts by selector. They are rebuilt on their next use."""
+        self._by_selectors.clear()
+        self._selector_counts_of.clear()
+        self._terms_selecting.clear()
+
+    def _resize(self) -> None:
+        """Grow the count arrays if the node table has grown."""
         if self._size == self._nodes.size:
             return
-        more = (0, self._nodes.size - self._size)
+        padding = (0, self._nodes.size - self._size)
         self._size = self._nodes.size
-        self._wishes = {wish: np.pad(tally, more) for wish, tally in self._wishes.items()}
-        self._forget()
-
-    def _counted_for(self, demand: Demand) -> list[Numbers]:
-        found = self._counted.get(demand)
-        if found is None:
-            found = self._counted[demand] = [
-                tally for peers, tally in self._peers.items() if self._contain(peers, demand)
-            ]
-        return found
-
-    def _contain(self, peers: tuple[Peers, ...], demand: Demand) -> bool:
-        return all(one.contains(demand, self.namespaces) for one in peers)
-
-    def peers(self, *peers: Peers) -> Numbers:
-        """Return how many pods on each node belong to all of some sets."""
-        self._fit()
-        found = self._peers.get(peers)
-        if found is None:
-            if len(self._peers) >= _SETS_MAX:
-                self._peers.clear()
-            found = np.zeros(self._size, np.int64)
-            for demand, on_nodes in self._placed.items():
-                if self._contain(peers, demand):
-                    found[list(on_nodes)] += list(on_nodes.values())
-            self._peers[peers] = found
-            self._counted.clear()
-        return found
-
-    def wishes(self, demand: Demand) -> list[tuple[Wish, Numbers]]:
-        """Return the wishes about neighbours with a demand, and how many pods have each."""
-        self._fit()
-        found = self._wished.get(demand)
-        if found is None:
-            found = self._wished[demand] = [
-                (wish, tally)
-                for wish, tally in self._wishes.items()
-                if wish[1].peers.contains(demand, self.namespaces)
-            ]
-        return found
+        self._by_term = {term: np.pad(counts, padding) for term, counts in self._by_term.items()}
+        self._invalidate()
 
 
-def _wishes_of(demand: Demand) -> list[Wish]:
+def _terms_of(pod: PodInfo) -> list[ExistingTerm]:
     return [
-        (name, near)
-        for name, wanted in (
-            ("near", demand.near),
-            ("apart", demand.apart),
-            ("preferred", demand.preferred),
+        ExistingTerm(term, is_required_anti_affinity)
+        for terms, is_required_anti_affinity in (
+            (pod.required_affinity, False),
+            (pod.required_anti_affinity, True),
+            (pod.preferred_affinity, False),
         )
-        for near in wanted
+        for term in terms
     ]

@@ -1,66 +1,62 @@
-"""Which nodes have the images of a pod already. Large images that many nodes have count most."""
+"""The `ImageLocality` plugin: prefers nodes that already have a pod's container images."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
-from weakref import WeakKeyDictionary
 
 import numpy as np
 
+from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE, PodMemo
+
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, Numbers
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _MIB: Final = 1024 * 1024
-_SMALLEST: Final = 23 * _MIB
-_LARGEST: Final = 1000 * _MIB
+_MIN_THRESHOLD: Final = 23 * _MIB
+_MAX_THRESHOLD_PER_CONTAINER: Final = 1000 * _MIB
 
 
-class Images:
-    """The images on all nodes."""
+class ImageLocalityPlugin:
+    """Scores nodes by the size of the pod's images that they have already pulled."""
 
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
         self._version = -1
-        self._sizes: dict[str, Numbers] = {}
-        self._scores: WeakKeyDictionary[Demand, Numbers] = WeakKeyDictionary()
+        self._scaled_sizes: dict[str, NodeValues] = {}
+        self._scores = PodMemo(self._compute_scores)
 
-    def scores(self, demand: Demand) -> Numbers | None:
-        """Return the score of each node; None if no node has an image of the pod."""
+    def score(self, pod: PodInfo, _feasible: NodeMask) -> NodeValues | None:
+        """Return the score of each node, None if no node reports any image."""
         if self._version != self._nodes.version:
             self._version = self._nodes.version
-            self._read()
-            self._scores.clear()
-        if not self._sizes:
-            return None
-        found = self._scores.get(demand)
-        if found is None:
-            found = self._scores[demand] = self._score(demand)
-        return found
+            self._index_images()
+        return self._scores.get(pod, self._version) if self._scaled_sizes else None
 
-    def _read(self) -> None:
-        """Read how much each image saves on each node."""
-        self._sizes = {}
-        for row in np.flatnonzero(self._nodes.exists):
-            for image in self._nodes.nodes[row].status.images:
+    def _index_images(self) -> None:
+        """Index image sizes, scaled by the share of nodes with the image: `scaledImageScore`."""
+        nodes = self._nodes
+        self._scaled_sizes = {}
+        for row in np.flatnonzero(nodes.exists):
+            for image in nodes.nodes[row].status.images:
                 for name in image.names:
-                    sizes = self._sizes.setdefault(name, np.zeros(self._nodes.size, np.int64))
+                    sizes = self._scaled_sizes.setdefault(name, np.zeros(nodes.size, np.int64))
                     sizes[row] = image.size_bytes
-        for sizes in self._sizes.values():
-            share = np.count_nonzero(sizes) / self._nodes.count
-            sizes[:] = (sizes * share).astype(np.int64)
+        for sizes in self._scaled_sizes.values():
+            spread = np.count_nonzero(sizes) / nodes.count
+            sizes[:] = (sizes * spread).astype(np.int64)
 
-    def _score(self, demand: Demand) -> Numbers:
-        containers = (*demand.spec.init_containers, *demand.spec.containers)
+    def _compute_scores(self, pod: PodInfo) -> NodeValues:
+        containers = (*pod.spec.init_containers, *pod.spec.containers)
         total = np.zeros(self._nodes.size, np.int64)
         for container in containers:
-            sizes = self._sizes.get(full_name(container.image))
+            sizes = self._scaled_sizes.get(_normalized_image_name(container.image))
             if sizes is not None:
                 total += sizes
-        largest = _LARGEST * len(containers)
-        return 100 * (np.clip(total, _SMALLEST, largest) - _SMALLEST) // (largest - _SMALLEST)
+        low, high = _MIN_THRESHOLD, _MAX_THRESHOLD_PER_CONTAINER * len(containers)
+        return MAX_NODE_SCORE * (np.clip(total, low, high) - low) // (high - low)
 
 
-def full_name(image: str) -> str:
-    """Return the name of an image with its tag."""
+def _normalized_image_name(image: str) -> str:
+    """Append `:latest` to an image name that has no tag."""
     return image if image.rfind(":") > image.rfind("/") else f"{image}:latest"

@@ -1,111 +1,65 @@
-"""Which nodes a pod selects and tolerates. It depends only on the nodes themselves.
-
-The answers are kept for each demand until a node changes.
-"""
+"""The `NodeAffinity` plugin: `spec.nodeSelector`, and required and preferred node affinity."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
-from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from decube.parts.orchestrator.model.node_affinity import NodeTermMatcher
-from decube.parts.orchestrator.model.taints import find_toleration, untolerated_taints
+from decube.parts.orchestrator.model.node_affinity import NodeTermMatcher, RequiredNodeAffinity
+from decube.parts.orchestrator.scheduler.plugins.interface import PodMemo, normalize, unresolvable
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from decube.parts.orchestrator.model.api import PreferredSchedulingTerm
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
-    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, NodeTable, Numbers
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
-    from decube.parts.orchestrator.scheduler.structs import Node
 
-
-class Matching:
-    """The nodes that match each demand."""
+class NodeAffinityPlugin:
+    """Filters nodes by a pod's required node affinity, and scores them by its preferred terms."""
 
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
-        self._version = -1
-        self._selected: WeakKeyDictionary[Demand, Flags] = WeakKeyDictionary()
-        self._tolerated: WeakKeyDictionary[Demand, Flags] = WeakKeyDictionary()
-        self._cordoned: Flags = np.zeros(0, np.bool_)
-        self._preferred: WeakKeyDictionary[Demand, Numbers] = WeakKeyDictionary()
+        self._matching = PodMemo(self._match_required)
+        self._weights = PodMemo(self._sum_preferred)
 
-    def _refresh(self) -> None:
-        if self._version != self._nodes.version:
-            self._version = self._nodes.version
-            self._selected.clear()
-            self._tolerated.clear()
-            self._preferred.clear()
-            self._cordoned = np.array([node.spec.unschedulable for node in self._nodes.nodes])
+    def matching_nodes(self, pod: PodInfo) -> NodeMask:
+        """Return the nodes that satisfy a pod's `nodeSelector` and required node affinity."""
+        return self._matching.get(pod, self._nodes.version)
 
-    def cordoned(self) -> Flags:
-        """Return the nodes that take no new pods."""
-        self._refresh()
-        return self._cordoned
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes that do not match the pod's `nodeSelector` or required affinity."""
+        reason = "node(s) didn't match Pod's node affinity/selector"
+        return (unresolvable(reason, ~self.matching_nodes(pod)),)
 
-    def selected(self, demand: Demand) -> Flags:
-        """Return the nodes that a pod's selector and node affinity allow."""
-        self._refresh()
-        found = self._selected.get(demand)
-        if found is None:
-            found = self._selected[demand] = self._select(demand)
-        return found
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
+        """Score each node by the weights of the preferred terms that it matches."""
+        if not _preferred_terms(pod):
+            return None
+        return normalize(self._weights.get(pod, self._nodes.version), feasible)
 
-    def _select(self, demand: Demand) -> Flags:
-        affinity = demand.node_affinity
-        if affinity.matches_all:
-            return np.ones(self._nodes.size, np.bool_)
-        return self._each(
-            lambda node: affinity.matches(node.metadata.name, node.metadata.labels)
-        ).astype(np.bool_)
+    def _match_required(self, pod: PodInfo) -> NodeMask:
+        node_selector, node_affinity = pod.spec.node_selector, pod.spec.affinity.node_affinity
+        required = RequiredNodeAffinity(
+            {"nodeSelector": node_selector, "affinity": {"nodeAffinity": node_affinity}}
+        )
+        if required.matches_all:
+            return self._nodes.full_mask(value=True)
+        return self._mask(required)
 
-    def _each(self, value: Callable[[Node], int]) -> Numbers:
-        """Return a value for each node."""
-        found = np.zeros(self._nodes.size, np.int64)
-        for row in np.flatnonzero(self._nodes.exists):
-            found[row] = value(self._nodes.nodes[row])
-        return found
+    def _sum_preferred(self, pod: PodInfo) -> NodeValues:
+        weights = np.zeros(self._nodes.size, np.int64)
+        for term in _preferred_terms(pod) or ():
+            matcher = NodeTermMatcher(term.get("preference", {}))
+            weights += term.get("weight", 0) * self._mask(matcher)
+        return weights
 
-    def tolerated(self, demand: Demand) -> Flags:
-        """Return the nodes whose taints a pod tolerates."""
-        self._refresh()
-        found = self._tolerated.get(demand)
-        if found is None:
-            sets = [
-                not untolerated_taints(taints, demand.tolerations)
-                for taints in self._nodes.taint_sets
-            ]
-            found = self._tolerated[demand] = np.array(sets)[self._nodes.taints]
-        return found
+    def _mask(self, matcher: RequiredNodeAffinity | NodeTermMatcher) -> NodeMask:
+        return self._nodes.mask_where(
+            lambda node: matcher.matches(node.metadata.name, node.metadata.labels)
+        )
 
-    def preferred(self, demand: Demand) -> Numbers:
-        """Return the sum of the weights of a pod's preferences that each node meets."""
-        self._refresh()
-        found = self._preferred.get(demand)
-        if found is None:
-            terms = [
-                (term["weight"], NodeTermMatcher(term["preference"]))
-                for term in demand.preferred_nodes
-            ]
-            found = self._preferred[demand] = self._each(
-                lambda node: sum(
-                    weight
-                    for weight, term in terms
-                    if term.matches(node.metadata.name, node.metadata.labels)
-                )
-            )
-        return found
 
-    def discouraging_taints(self, demand: Demand) -> Numbers:
-        """Return the number of each node's taints that a pod would rather avoid."""
-        sets = [
-            sum(
-                taint["effect"] == "PreferNoSchedule"
-                and find_toleration(demand.tolerations, taint) is None
-                for taint in taints
-            )
-            for taints in self._nodes.taint_sets
-        ]
-        return np.array(sets, np.int64)[self._nodes.taints]
+def _preferred_terms(pod: PodInfo) -> list[PreferredSchedulingTerm] | None:
+    return pod.spec.affinity.node_affinity.get("preferredDuringSchedulingIgnoredDuringExecution")

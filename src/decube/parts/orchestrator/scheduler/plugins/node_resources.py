@@ -1,103 +1,116 @@
-"""Which nodes have room for a pod, and how well it would fill them.
+"""The `NodeResourcesFit` (`LeastAllocated`) and `NodeResourcesBalancedAllocation` plugins.
 
-The answers for each demand are kept. When pods come or go, only the nodes concerned are compared
+Results are memoized for each `PodInfo`. When pods come or go, only the affected nodes are evaluated
 again, so the replicas of a large Deployment cost little.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
+from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY, POD_COUNT
+from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE, Rejection
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
-    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, Numbers
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
-
-_BEST: Final = 100
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 
 @dataclass(slots=True)
-class _Known:
-    """What is known for a demand: `lacking` and `impossible` have a row for each resource."""
+class _FitState:
+    """The memoized results for one pod. The masks have one line for each of `resources`."""
 
-    state: tuple[int, int]
-    seen: int
+    nodes_version: int
+    log_position: int
     resources: list[str]
-    lacking: Flags
-    impossible: Flags
-    scores: Numbers
+    insufficient: NodeMask
+    exceeds_allocatable: NodeMask
+    scores: NodeValues
 
 
-class Room:
-    """The room on the nodes of a cluster."""
+class NodeResourcesPlugin:
+    """Filters nodes by their free resources, and prefers empty and evenly used nodes."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
-        self._known: WeakKeyDictionary[Demand, _Known] = WeakKeyDictionary()
+    def __init__(self, cache: SchedulerCache) -> None:
+        self._nodes = cache.nodes
+        self._dirty_rows = cache.dirty_rows
+        self._states: WeakKeyDictionary[PodInfo, _FitState] = WeakKeyDictionary()
 
-    def of(self, demand: Demand) -> _Known:
-        """Return which nodes lack what, and the scores of all nodes."""
-        cluster, nodes = self._cluster, self._cluster.nodes
-        state = (nodes.version, nodes.size)
-        known = self._known.get(demand)
-        if known is None or known.state != state or known.seen < cluster.touched.start:
-            resources = [name for name, amount in cluster.needs(demand).items() if amount]
-            flags = np.zeros((len(resources), nodes.size), np.bool_)
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject, for each requested resource, the nodes that have too little of it left."""
+        state = self._current_state(pod)
+        reasons = map(insufficient_reason, state.resources)
+        return tuple(map(Rejection, reasons, state.insufficient, state.exceeds_allocatable))
+
+    def score(self, pod: PodInfo) -> NodeValues:
+        """Return the sum of the least-allocated and the balanced-allocation score of each node."""
+        return self._current_state(pod).scores
+
+    def _current_state(self, pod: PodInfo) -> _FitState:
+        nodes, log = self._nodes, self._dirty_rows
+        state = self._states.get(pod)
+        if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
+            resources = [name for name, amount in pod.requests.items() if amount]
+            masks = np.zeros((len(resources), nodes.size), np.bool_)
             scores = np.zeros(nodes.size, np.int64)
-            known = _Known(state, 0, resources, flags, flags.copy(), scores)
-            self._known[demand] = known
-            self._compare(demand, known, np.arange(nodes.size))
-        elif known.seen < cluster.touched.end:
-            self._compare(demand, known, cluster.touched.since(known.seen))
-        known.seen = cluster.touched.end
-        return known
+            state = _FitState(nodes.version, 0, resources, masks, masks.copy(), scores)
+            self._states[pod] = state
+            self._evaluate(pod, state, np.arange(nodes.size))
+        elif state.log_position < log.end:
+            self._evaluate(pod, state, log.since(state.log_position))
+        state.log_position = log.end
+        return state
 
-    def _compare(self, demand: Demand, known: _Known, rows: Numbers) -> None:
-        nodes, needs = self._cluster.nodes, self._cluster.needs(demand)
-        for place, name in enumerate(known.resources):
-            column = nodes.column_of(name)
-            capacity = nodes.allocatable[rows, column]
-            known.lacking[place, rows] = needs[name] > capacity - nodes.used[rows, column]
-            known.impossible[place, rows] = needs[name] > capacity
-        known.scores[rows] = least_allocated(self._cluster, demand, rows)
-        known.scores[rows] += balanced(self._cluster, demand, rows)
-
-
-def least_allocated(cluster: Cluster, demand: Demand, rows: Numbers) -> Numbers:
-    """Return how much of each node's processor time and memory stays free."""
-    nodes = cluster.nodes
-    total, kinds = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
-    for place, name in enumerate((CPU, MEMORY)):
-        capacity = nodes.allocatable[rows, nodes.columns[name]]
-        free = capacity - nodes.compared[rows, place] - demand.compared[place]
-        total += np.maximum(free, 0) * _BEST // np.maximum(capacity, 1)
-        kinds += capacity > 0
-    return total // np.maximum(kinds, 1)
+    def _evaluate(self, pod: PodInfo, state: _FitState, rows: NodeValues) -> None:
+        """Recompute the memoized results for some rows of the node table."""
+        nodes = self._nodes
+        for index, name in enumerate(state.resources):
+            column, request = nodes.column_of(name), pod.requests[name]
+            allocatable = nodes.allocatable[rows, column]
+            state.insufficient[index, rows] = request > allocatable - nodes.requested[rows, column]
+            state.exceeds_allocatable[index, rows] = request > allocatable
+        state.scores[rows] = _least_allocated(nodes, pod, rows) + _balanced(nodes, pod, rows)
 
 
-def balanced(cluster: Cluster, demand: Demand, rows: Numbers) -> Numbers | int:
-    """Return whether a pod makes the use of processor time and memory more equal."""
-    needed = [demand.requests.get(name, 0) for name in (CPU, MEMORY)]
-    if not any(needed):
+def insufficient_reason(resource: str) -> str:
+    """Return kube-scheduler's reason for a node that has too little of a resource."""
+    return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
+
+
+def _least_allocated(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeValues:
+    """Return the mean percentage of CPU and memory that stays free, like `leastResourceScorer`."""
+    total, resource_count = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
+    for index, name in enumerate((CPU, MEMORY)):
+        allocatable = nodes.allocatable[rows, nodes.columns[name]]
+        free = allocatable - nodes.non_zero_requested[rows, index] - pod.non_zero_requests[index]
+        total += np.maximum(free, 0) * MAX_NODE_SCORE // np.maximum(allocatable, 1)
+        resource_count += allocatable > 0
+    return total // np.maximum(resource_count, 1)
+
+
+def _balanced(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeValues | int:
+    """Score nodes by how much the pod improves the balance of their CPU and memory use."""
+    requests = [pod.requests.get(name, 0) for name in (CPU, MEMORY)]
+    if not any(requests):
         return 0
-    change = _equality(cluster, rows, needed) - _equality(cluster, rows, [0, 0])
-    return _BEST // 2 + (_BEST // 2 + change) // 2
+    improvement = _balance(nodes, rows, requests) - _balance(nodes, rows, [0, 0])
+    return MAX_NODE_SCORE // 2 + (MAX_NODE_SCORE // 2 + improvement) // 2
 
 
-def _equality(cluster: Cluster, rows: Numbers, more: list[int]) -> Numbers:
-    """Return a percentage that falls with the difference of the shares in use."""
-    nodes = cluster.nodes
-    cpu, memory = (nodes.allocatable[rows, nodes.columns[name]] for name in (CPU, MEMORY))
-    shares = [
-        np.minimum((nodes.used[rows, nodes.columns[name]] + needed) / np.maximum(capacity, 1), 1.0)
-        for name, needed, capacity in zip((CPU, MEMORY), more, (cpu, memory), strict=True)
-    ]
-    difference = np.where((cpu > 0) & (memory > 0), np.abs(shares[0] - shares[1]) / 2, 0.0)
-    found: Numbers = ((1 - difference) * _BEST).astype(np.int64)
-    return found
+def _balance(nodes: NodeTable, rows: NodeValues, extra_requests: list[int]) -> NodeValues:
+    """Return 100 if equal fractions of CPU and memory are requested, and less as they differ."""
+    columns = [nodes.columns[CPU], nodes.columns[MEMORY]]
+    cpu, memory = (nodes.allocatable[rows, column] for column in columns)
+    cpu_fraction, memory_fraction = (
+        np.minimum((nodes.requested[rows, column] + extra) / np.maximum(allocatable, 1), 1.0)
+        for column, extra, allocatable in zip(columns, extra_requests, (cpu, memory), strict=True)
+    )
+    deviation = np.where((cpu > 0) & (memory > 0), np.abs(cpu_fraction - memory_fraction) / 2, 0.0)
+    balance: NodeValues = ((1 - deviation) * MAX_NODE_SCORE).astype(np.int64)
+    return balance

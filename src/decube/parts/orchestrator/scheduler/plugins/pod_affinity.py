@@ -1,142 +1,92 @@
-"""Affinity and anti-affinity between pods, and how evenly they are spread."""
+"""The `InterPodAffinity` plugin: affinity and anti-affinity between pods."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.cache.node_table import in_domain
-from decube.parts.orchestrator.scheduler.pod_info import HOSTNAME
+from decube.parts.orchestrator.scheduler.plugins.interface import (
+    MAX_NODE_SCORE,
+    Rejection,
+    unresolvable,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
-    from decube.parts.orchestrator.scheduler.cache.cache import Cluster
-    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, Numbers
-    from decube.parts.orchestrator.scheduler.pod_info import Demand, Spreading
-
-
-def far_from_wanted(cluster: Cluster, demand: Demand) -> Flags:
-    """Return the nodes that do not have all pods near them that a pod wants.
-
-    If there are no such pods yet, the first one that wants its own kind may go anywhere.
-    """
-    wanted = cluster.tallies.peers(*(near.peers for near in demand.near))
-    is_first = not any(
-        cluster.nodes.domains(near.topology_key)[wanted > 0].any() for near in demand.near
-    ) and all(near.peers.contains(demand, cluster.tallies.namespaces) for near in demand.near)
-    refused = np.zeros(cluster.nodes.size, np.bool_)
-    for near in demand.near:
-        domains = cluster.nodes.domains(near.topology_key)
-        refused |= domains == 0 if is_first else in_domain(domains, wanted) == 0
-    return refused
+_HARD_POD_AFFINITY_WEIGHT: Final = 1
+"""The score weight of an existing pod's required affinity to the incoming pod."""
 
 
-def near_unwanted(cluster: Cluster, demand: Demand) -> Flags:
-    """Return the nodes that have pods near them that a pod does not want."""
-    refused = np.zeros(cluster.nodes.size, np.bool_)
-    for apart in demand.apart:
-        domains = cluster.nodes.domains(apart.topology_key)
-        refused |= in_domain(domains, cluster.tallies.peers(apart.peers)) > 0
-    return refused
+class InterPodAffinityPlugin:
+    """Filters and scores nodes by the affinity terms of the incoming pod and of existing pods."""
 
+    def __init__(self, cache: SchedulerCache) -> None:
+        self._nodes = cache.nodes
+        self._pod_counts = cache.pod_counts
 
-def near_unwilling(cluster: Cluster, demand: Demand) -> Flags:
-    """Return the nodes near which other pods do not want this one."""
-    refused = np.zeros(cluster.nodes.size, np.bool_)
-    for (wish, near), pods in cluster.tallies.wishes(demand):
-        if wish == "apart":
-            refused |= in_domain(cluster.nodes.domains(near.topology_key), pods) > 0
-    return refused
+    def filter_affinity(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes that violate the pod's required affinity, like `satisfyPodAffinity`.
 
+        If no pod matches yet and the pod matches its own terms, it is the first of its group and
+        may go to any node that has the topology labels.
+        """
+        if not pod.required_affinity:
+            return ()
+        nodes = self._nodes
+        selectors = [term.selector for term in pod.required_affinity]
+        keys = [term.topology_key for term in pod.required_affinity]
+        matching = self._pod_counts.matching(*selectors)
+        has_match = any(nodes.domains(key)[matching > 0].any() for key in keys)
+        is_first = not has_match and self._pod_counts.matches(pod, *selectors)
+        rejected = nodes.full_mask(value=False)
+        for key in keys:
+            rejected |= (
+                nodes.domains(key) if is_first else nodes.sum_by_domain(key, matching)
+            ) == 0
+        return (unresolvable("node(s) didn't match pod affinity rules", rejected),)
 
-def neighbourhood(cluster: Cluster, demand: Demand) -> Numbers | None:
-    """Return how well each node's pods and a new one like each other; None if none of them cares.
+    def filter_anti_affinity(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes that violate the pod's required anti-affinity."""
+        if not pod.required_anti_affinity:
+            return ()
+        rejected = self._nodes.full_mask(value=False)
+        for term in pod.required_anti_affinity:
+            matching = self._pod_counts.matching(term.selector)
+            rejected |= self._nodes.sum_by_domain(term.topology_key, matching) > 0
+        return (Rejection("node(s) didn't match pod anti-affinity rules", rejected),)
 
-    That others require the new pod near them counts 1.
-    """
-    total = None
-    wishes = [(near, cluster.tallies.peers(near.peers)) for near in demand.preferred]
-    wishes += [
-        (near, pods) for (wish, near), pods in cluster.tallies.wishes(demand) if wish != "apart"
-    ]
-    for near, pods in wishes:
-        if pods.any():
-            value = in_domain(cluster.nodes.domains(near.topology_key), pods) * (near.weight or 1)
-            total = value if total is None else total + value
-    return total
+    def filter_existing_anti_affinity(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes where the pod would violate an existing pod's required anti-affinity."""
+        rejected = self._nodes.full_mask(value=False)
+        for existing, counts in self._pod_counts.terms_selecting(pod):
+            if existing.is_required_anti_affinity:
+                rejected |= self._nodes.sum_by_domain(existing.term.topology_key, counts) > 0
+        return (Rejection("node(s) didn't satisfy existing pods anti-affinity rules", rejected),)
 
-
-def _labelled(cluster: Cluster, spreads: Iterable[Spreading], nodes: Flags) -> Flags:
-    """Return those of some nodes that have all topology keys."""
-    found = nodes.copy()
-    for spread in spreads:
-        found &= cluster.nodes.domains(spread.rule.topology_key) > 0
-    return found
-
-
-def _counted_nodes(
-    cluster: Cluster, demand: Demand, spreads: Iterable[Spreading], needed: Iterable[Spreading]
-) -> list[Flags]:
-    """Return for each constraint the nodes that it counts: those with all needed keys."""
-    complete = _labelled(cluster, needed, cluster.nodes.exists)
-    found = []
-    for spread in spreads:
-        counted = complete
-        if spread.rule.node_affinity_policy == "Honor":
-            counted = counted & cluster.matching.selected(demand)
-        if spread.rule.node_taints_policy == "Honor":
-            counted = counted & cluster.matching.tolerated(demand)
-        found.append(counted)
-    return found
-
-
-def uneven(cluster: Cluster, demand: Demand) -> tuple[Flags, Flags]:
-    """Return the nodes without a topology key, and those where pods would be spread unevenly."""
-    spreads = demand.strict_spreads
-    unlabelled = np.zeros(cluster.nodes.size, np.bool_)
-    refused = unlabelled.copy()
-    counted_nodes = _counted_nodes(cluster, demand, spreads, spreads)
-    for spread, counted in zip(spreads, counted_nodes, strict=True):
-        domains = cluster.nodes.domains(spread.rule.topology_key)
-        unlabelled |= (domains == 0) & ~refused
-        numbers = np.where(counted, cluster.tallies.peers(spread.peers), 0)
-        in_domains = in_domain(domains, numbers)
-        domains_counted = np.unique(domains[counted])
-        least = 0
-        if len(domains_counted) and len(domains_counted) >= spread.rule.min_domains:
-            least = int(in_domains[counted].min())
-        own = spread.peers.contains(demand, cluster.tallies.namespaces)
-        refused |= (in_domains + own - least > spread.rule.max_skew) & ~unlabelled
-    return unlabelled, refused
-
-
-def crowding(cluster: Cluster, demand: Demand, feasible: Flags) -> tuple[Numbers, Flags] | None:
-    """Return how crowded each node is by a pod's preferences, and the nodes that they count.
-
-    None without such preferences.
-    """
-    spreads = demand.soft_spreads
-    if not spreads:
-        return None
-    needed = () if demand.has_usual_spreads else spreads
-    labelled = _labelled(cluster, needed, feasible)
-    total = np.zeros(cluster.nodes.size)
-    for spread, counted in zip(
-        spreads, _counted_nodes(cluster, demand, spreads, needed), strict=True
-    ):
-        domains = cluster.nodes.domains(spread.rule.topology_key)
-        numbers = cluster.tallies.peers(spread.peers)
-        if spread.rule.topology_key == HOSTNAME:
-            size = np.count_nonzero(labelled)
-            crowded = numbers * np.log(size + 2) + (spread.rule.max_skew - 1)
-            total += np.where(domains > 0, crowded, 0)
-        else:
-            # Calculated for the domains, of which there are few, and then looked up for the nodes.
-            in_domains = np.bincount(domains, numbers * counted)
-            size = np.count_nonzero(np.bincount(domains[labelled]))
-            crowded = in_domains * np.log(size + 2) + (spread.rule.max_skew - 1)
-            crowded[0] = 0
-            total += crowded[domains]
-    return np.rint(total).astype(np.int64), labelled
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
+        """Score nodes by the pod's preferred terms, and by existing pods' terms that select it."""
+        pod_counts = self._pod_counts
+        terms = [(term, pod_counts.matching(term.selector)) for term in pod.preferred_affinity]
+        terms += [
+            (existing.term, counts)
+            for existing, counts in pod_counts.terms_selecting(pod)
+            if not existing.is_required_anti_affinity
+        ]
+        total = None
+        for term, counts in terms:
+            if counts.any():
+                weight = term.weight or _HARD_POD_AFFINITY_WEIGHT
+                weighted = self._nodes.sum_by_domain(term.topology_key, counts) * weight
+                total = weighted if total is None else total + weighted
+        if total is None:
+            return None
+        low, high = total[feasible].min(), total[feasible].max()
+        if high == low:
+            return None
+        scores: NodeValues = (MAX_NODE_SCORE * ((total - low) / (high - low))).astype(np.int64)
+        return scores

@@ -1,193 +1,195 @@
-"""Where the volumes of a pod allow it to run.
+"""The `VolumeBinding` plugin: the nodes on which a pod's claims are, or can be, satisfied.
 
-A claim that is bound limits its pods to the nodes that its volume can reach. A claim whose class
-waits for the first consumer is bound for the node that the scheduler chooses: to an existing volume
-there, or to a new one that a provisioner makes. The pod keeps its place until that has happened.
+A bound claim restricts the pod to the `nodeAffinity` of its volume. A claim whose class has
+`WaitForFirstConsumer` is bound after the scheduler has picked a node: to an existing volume there,
+or to a new one from a provisioner. Until then the pod counts on that node, but is not bound to it.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
-from weakref import WeakKeyDictionary
-
-import numpy as np
+from typing import TYPE_CHECKING, NamedTuple
 
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.volumes import SELECTED_NODE
-from decube.parts.orchestrator.scheduler.new_volumes import allowed, with_storage
-from decube.parts.orchestrator.scheduler.plugins.volume_limits import Known, VolumeUses
+from decube.parts.orchestrator.model.volumes import BIND_COMPLETED, NO_PROVISIONER, SELECTED_NODE
+from decube.parts.orchestrator.scheduler.plugins.interface import PodMemo, unresolvable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
-    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, NodeTable
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
-    from decube.parts.orchestrator.scheduler.stored_volumes import (
-        CsiDriver,
-        CsiNode,
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
+    from decube.parts.orchestrator.scheduler.structs import (
         PersistentVolume,
         PersistentVolumeClaim,
-        StorageCapacity,
-        StorageClass,
+        TopologySelectorTerm,
     )
 
-_BOUND: Final = "pv.kubernetes.io/bind-completed"
-_NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
-_CONFLICT: Final = "node(s) didn't match PersistentVolume's node affinity"
-_NOTHING: Final = "node(s) didn't find available persistent volumes to bind"
-_NO_STORAGE: Final = "node(s) did not have enough free storage"
 
-
-class Provision(NamedTuple):
-    """A claim to bind for a node: to a volume, or with "" to a new one."""
+class ClaimBinding(NamedTuple):
+    """A claim and the existing volume to bind it to, or "" to have a new volume provisioned."""
 
     claim: str
     volume: str
 
 
-class Volumes:
-    """The volumes of a cluster. `version` rises with every change."""
+class VolumeBindingPlugin:
+    """Filters nodes by the pod's claims, and chooses volumes for its unbound claims."""
 
-    def __init__(self, nodes: NodeTable) -> None:
-        self._nodes = nodes
-        self.claims: dict[tuple[str, str], PersistentVolumeClaim] = {}
-        self.volumes: dict[str, PersistentVolume] = {}
-        self.classes: dict[str, StorageClass] = {}
-        self.csi_nodes: dict[str, CsiNode] = {}
-        self.drivers: dict[str, CsiDriver] = {}
-        self.capacities: dict[tuple[str, str], StorageCapacity] = {}
-        known = Known(self.claims, self.volumes, self.classes, self.csi_nodes)
-        self.uses = VolumeUses(nodes, known)
-        self.version = 0
-        self._state = (0, 0)
-        self._refused: WeakKeyDictionary[Demand, dict[str, Flags]] = WeakKeyDictionary()
+    def __init__(self, cache: SchedulerCache) -> None:
+        self._cache = cache
+        self._nodes = cache.nodes
+        self._storage = cache.storage
+        self._rejections = PodMemo(self._find_rejections)
 
-    def problem(self, demand: Demand) -> str:
-        """Return why no node can take a pod, "" if some may."""
-        for name in demand.claims:
-            claim = self.claims.get((demand.namespace, name))
+    def pre_filter(self, pod: PodInfo) -> str:
+        """Return why the pod's claims make it unschedulable on every node, or ""."""
+        for name in pod.claims:
+            claim = self._storage.claims.get((pod.namespace, name))
             if claim is None:
                 return f'persistentvolumeclaim "{name}" not found'
             if claim.metadata.deletion_timestamp:
                 return f'persistentvolumeclaim "{name}" is being deleted'
-            owners = [one.uid for one in claim.metadata.owner_references]
-            if any(own == name and uid not in owners for own, uid in demand.own_claims):
+            owners = [owner.uid for owner in claim.metadata.owner_references]
+            if any(own == name and uid not in owners for own, uid in pod.ephemeral_claims):
                 return f'persistentvolumeclaim "{name}" was not created for this pod'
-            if not _is_bound(claim) and not self._is_delayed(claim):
+            if not _is_bound(claim) and not self._is_binding_delayed(claim):
                 return "pod has unbound immediate PersistentVolumeClaims"
         return ""
 
-    def _is_delayed(self, claim: PersistentVolumeClaim) -> bool:
-        """Return whether a claim waits for a node."""
-        kind = self.classes.get(claim.spec.storage_class_name)
-        delays = kind is not None and kind.volume_binding_mode == "WaitForFirstConsumer"
-        return delays and not claim.spec.volume_name
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes that cannot access a bound volume, or cannot get a missing one."""
+        return self._rejections.get(pod, self._cache.infrastructure_version) if pod.claims else ()
 
-    def refused(self, demand: Demand) -> dict[str, Flags]:
-        """Return the nodes that a pod's volumes do not allow, by reason."""
-        state = (self.version, self._nodes.version)
-        if state != self._state:
-            self._state = state
-            self._refused.clear()
-        found = self._refused.get(demand)
-        if found is None:
-            conflict = np.zeros(self._nodes.size, np.bool_)
-            nothing, short = conflict.copy(), conflict.copy()
-            for name in demand.claims:
-                claim = self.claims[demand.namespace, name]
-                if _is_bound(claim):
-                    conflict |= ~self._reached_by(self.volumes.get(claim.spec.volume_name))
-                else:
-                    possible, stored = self._possible(demand.namespace, claim)
-                    nothing |= ~possible
-                    short |= possible & ~stored
-            found = {_CONFLICT: conflict, _NOTHING: nothing, _NO_STORAGE: short}
-            self._refused[demand] = found
-        return found
+    def claims_to_bind(self, pod: PodInfo, node: str) -> list[ClaimBinding]:
+        """Return the pod's unbound claims, each with the smallest suitable volume on a node."""
+        bindings: list[ClaimBinding] = []
+        row = self._nodes.rows[node]
+        for name in pod.claims:
+            claim = self._storage.claims[pod.namespace, name]
+            if _is_bound(claim):
+                continue
+            chosen = {binding.volume for binding in bindings}
+            candidates = (
+                volume.metadata.name
+                for volume in self._matching_volumes(pod.namespace, claim)
+                if volume.metadata.name not in chosen and self._accessible_from(volume)[row]
+            )
+            bindings.append(ClaimBinding(name, next(candidates, "")))
+        return bindings
 
-    def _reached_by(self, volume: PersistentVolume | None) -> Flags:
-        """Return the nodes from which a volume can be used."""
-        if volume is None:
-            return np.zeros(self._nodes.size, np.bool_)
-        required = volume.spec.node_affinity.required
-        if required is None:
-            return np.ones(self._nodes.size, np.bool_)
-        matcher = NodeSelectorMatcher(required)
-        return np.array(
-            [
-                matcher.matches(node.metadata.name, node.metadata.labels)
-                for node in self._nodes.nodes
-            ]
+    def _is_binding_delayed(self, claim: PersistentVolumeClaim) -> bool:
+        """Return whether a claim is unbound because its class has `WaitForFirstConsumer`."""
+        storage_class = self._storage.classes.get(claim.spec.storage_class_name)
+        return (
+            storage_class is not None
+            and storage_class.volume_binding_mode == "WaitForFirstConsumer"
+            and not claim.spec.volume_name
         )
 
-    def _possible(self, namespace: str, claim: PersistentVolumeClaim) -> tuple[Flags, Flags]:
-        """Return the nodes for which a claim can be bound, and those with storage for it."""
-        if selected := claim.metadata.annotations.get(SELECTED_NODE):
-            chosen = np.array([name == selected for name in self._nodes.names])
-            return chosen, chosen
-        found, stored = self._provisionable(claim)
-        for volume in self._available(namespace, claim):
-            reached = self._reached_by(volume)
-            found, stored = found | reached, stored | reached
-        return found, stored
+    def _find_rejections(self, pod: PodInfo) -> Rejections:
+        conflict = self._nodes.full_mask(value=False)
+        no_volume, no_capacity = conflict.copy(), conflict.copy()
+        for name in pod.claims:
+            claim = self._storage.claims[pod.namespace, name]
+            if _is_bound(claim):
+                volume = self._storage.volumes.get(claim.spec.volume_name)
+                conflict |= ~self._accessible_from(volume)
+            else:
+                bindable, has_capacity = self._bindable_nodes(pod.namespace, claim)
+                no_volume |= ~bindable
+                no_capacity |= bindable & ~has_capacity
+        return (
+            unresolvable("node(s) didn't match PersistentVolume's node affinity", conflict),
+            unresolvable("node(s) didn't find available persistent volumes to bind", no_volume),
+            unresolvable("node(s) did not have enough free storage", no_capacity),
+        )
 
-    def _provisionable(self, claim: PersistentVolumeClaim) -> tuple[Flags, Flags]:
-        """Return the nodes for which a new volume can be made, and those with storage for it."""
-        name = claim.spec.storage_class_name
-        kind = self.classes[name]
-        if kind.provisioner == _NO_PROVISIONER:
-            nowhere = np.zeros(self._nodes.size, np.bool_)
+    def _accessible_from(self, volume: PersistentVolume | None) -> NodeMask:
+        """Return the nodes that match a volume's `nodeAffinity`. A missing volume matches none."""
+        required = None if volume is None else volume.spec.node_affinity.required
+        if required is None:
+            return self._nodes.full_mask(value=volume is not None)
+        matcher = NodeSelectorMatcher(required)
+        return self._nodes.mask_where(
+            lambda node: matcher.matches(node.metadata.name, node.metadata.labels)
+        )
+
+    def _bindable_nodes(
+        self, namespace: str, claim: PersistentVolumeClaim
+    ) -> tuple[NodeMask, NodeMask]:
+        """Return the nodes on which a claim can be bound, and the subset with enough capacity."""
+        if selected_name := claim.metadata.annotations.get(SELECTED_NODE):
+            selected = self._nodes.mask_where(lambda node: node.metadata.name == selected_name)
+            return selected, selected
+        bindable, has_capacity = self._provisionable_nodes(claim)
+        for volume in self._matching_volumes(namespace, claim):
+            accessible = self._accessible_from(volume)
+            bindable, has_capacity = bindable | accessible, has_capacity | accessible
+        return bindable, has_capacity
+
+    def _provisionable_nodes(self, claim: PersistentVolumeClaim) -> tuple[NodeMask, NodeMask]:
+        """Return the nodes for which a volume can be provisioned, and the subset with capacity."""
+        storage_class = self._storage.classes[claim.spec.storage_class_name]
+        if storage_class.provisioner == NO_PROVISIONER:
+            nowhere = self._nodes.full_mask(value=False)
             return nowhere, nowhere
-        found = allowed(self._nodes, kind.allowed_topologies)
-        driver = self.drivers.get(kind.provisioner)
+        allowed = self._nodes.full_mask(value=True)
+        if terms := storage_class.allowed_topologies:
+            allowed = self._nodes.mask_where(
+                lambda node: any(_matches_topology(term, node.metadata.labels) for term in terms)
+            )
+        driver = self._storage.drivers.get(storage_class.provisioner)
         if driver is None or not driver.spec.storage_capacity:
-            return found, found
-        needed = parse_quantity(claim.spec.resources.requests.get("storage", "0")).nano
-        return found, found & with_storage(self._nodes, self.capacities.values(), name, needed)
+            return allowed, allowed
+        return allowed, allowed & self._nodes_with_capacity(claim)
 
-    def _available(
+    def _nodes_with_capacity(self, claim: PersistentVolumeClaim) -> NodeMask:
+        """Return the nodes for which a CSIStorageCapacity has room for a claim."""
+        requested = _storage_size(claim.spec.resources.requests)
+        selectors = [
+            capacity.node_topology.selector()
+            for capacity in self._storage.capacities.values()
+            if capacity.storage_class_name == claim.spec.storage_class_name
+            and capacity.node_topology is not None
+            and parse_quantity(capacity.maximum_volume_size or capacity.capacity or "0").nano
+            >= requested
+        ]
+        return self._nodes.mask_where(
+            lambda node: any(selector.matches(node.metadata.labels) for selector in selectors)
+        )
+
+    def _matching_volumes(
         self, namespace: str, claim: PersistentVolumeClaim
     ) -> Iterator[PersistentVolume]:
-        """Return the volumes that suit a claim, the smallest first."""
-        needed = parse_quantity(claim.spec.resources.requests.get("storage", "0"))
-        for volume in sorted(self.volumes.values(), key=_size):
-            owner = volume.spec.claim_ref
-            if owner is not None and (owner.namespace, owner.name) != (
-                namespace,
-                claim.metadata.name,
-            ):
-                continue
+        """Yield the available volumes that satisfy a claim, the smallest first."""
+        key, requested = (namespace, claim.metadata.name), claim.spec.resources.requests
+        volumes = self._storage.volumes.values()
+        for volume in sorted(volumes, key=lambda volume: _storage_size(volume.spec.capacity)):
+            reference = volume.spec.claim_ref
             if (
-                volume.spec.storage_class_name == claim.spec.storage_class_name
+                (reference is None or (reference.namespace, reference.name) == key)
+                and volume.spec.storage_class_name == claim.spec.storage_class_name
                 and volume.status.phase in ("", "Available")
                 and set(claim.spec.access_modes) <= set(volume.spec.access_modes)
-                and _size(volume) >= needed.nano
+                and _storage_size(volume.spec.capacity) >= _storage_size(requested)
             ):
                 yield volume
 
-    def provisions(self, demand: Demand, node: str) -> list[Provision]:
-        """Return the claims of a pod that are still to be bound for a node."""
-        found: list[Provision] = []
-        row = self._nodes.rows[node]
-        for name in demand.claims:
-            claim = self.claims[demand.namespace, name]
-            if _is_bound(claim):
-                continue
-            used = {one.volume for one in found}
-            volumes = (
-                one.metadata.name
-                for one in self._available(demand.namespace, claim)
-                if one.metadata.name not in used and self._reached_by(one)[row]
-            )
-            found.append(Provision(name, next(volumes, "")))
-        return found
-
 
 def _is_bound(claim: PersistentVolumeClaim) -> bool:
-    is_complete = _BOUND in claim.metadata.annotations or claim.status.phase == "Bound"
+    is_complete = BIND_COMPLETED in claim.metadata.annotations or claim.status.phase == "Bound"
     return bool(claim.spec.volume_name) and is_complete
 
 
-def _size(volume: PersistentVolume) -> int:
-    return parse_quantity(volume.spec.capacity.get("storage", "0")).nano
+def _storage_size(resources: Mapping[str, str]) -> int:
+    return parse_quantity(resources.get("storage", "0")).nano
+
+
+def _matches_topology(term: TopologySelectorTerm, labels: Mapping[str, str]) -> bool:
+    return all(
+        labels.get(expression.key) in expression.values
+        for expression in term.match_label_expressions
+    )

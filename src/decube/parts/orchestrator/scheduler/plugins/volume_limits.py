@@ -1,102 +1,98 @@
-"""The claims of placed pods: how many volumes a node has, and which ones allow no second pod."""
+"""The `VolumeRestrictions` and `NodeVolumeLimits` plugins: conflicts with other pods' volumes."""
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections import defaultdict
+from typing import TYPE_CHECKING, Final
 
-import numpy as np
+from decube.parts.orchestrator.scheduler.plugins.interface import Rejection
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Mapping
+    from collections.abc import Container
 
-    from decube.parts.orchestrator.scheduler.cache.node_table import Flags, NodeTable
-    from decube.parts.orchestrator.scheduler.pod_info import Demand
-    from decube.parts.orchestrator.scheduler.stored_volumes import (
-        CsiNode,
-        PersistentVolume,
-        PersistentVolumeClaim,
-        StorageClass,
-    )
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
-_ONE_POD: Final = "ReadWriteOncePod"
+_READ_WRITE_ONCE_POD_CONFLICT: Final = (
+    "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
+)
 
 
-class Known(NamedTuple):
-    """The objects of volumes, by their names."""
+class VolumeRestrictionsPlugin:
+    """Enforces the access mode `ReadWriteOncePod`."""
 
-    claims: Mapping[tuple[str, str], PersistentVolumeClaim]
-    volumes: Mapping[str, PersistentVolume]
-    classes: Mapping[str, StorageClass]
-    csi_nodes: Mapping[str, CsiNode]
+    def __init__(self, cache: SchedulerCache) -> None:
+        self._cache = cache
+
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject all nodes if another pod uses one of this pod's `ReadWriteOncePod` claims."""
+        cache = self._cache
+        for name in pod.claims:
+            key = pod.namespace, name
+            access_modes = cache.storage.claims[key].spec.access_modes
+            if key in cache.claim_users and "ReadWriteOncePod" in access_modes:
+                return (Rejection(_READ_WRITE_ONCE_POD_CONFLICT, cache.nodes.exists),)
+        return ()
 
 
-class VolumeUses:
-    """Counts the claims of pods on each row of the table of nodes."""
+class NodeVolumeLimitsPlugin:
+    """Enforces each CSI driver's maximum number of volumes on a node."""
 
-    def __init__(self, nodes: NodeTable, known: Known) -> None:
-        self._nodes = nodes
-        self._known = known
-        self._rows: dict[tuple[str, str], Counter[int]] = {}
+    def __init__(self, cache: SchedulerCache) -> None:
+        self._nodes = cache.nodes
+        self._storage = cache.storage
+        self._claim_users = cache.claim_users
 
-    def count(self, demand: Demand, row: int, number: int) -> None:
-        """Count the claims of a pod on a node, or with a negative number no more."""
-        for name in demand.claims:
-            rows = self._rows.setdefault((demand.namespace, name), Counter())
-            rows[row] += number
-            if not rows[row]:
-                del rows[row]
-            if not rows:
-                del self._rows[demand.namespace, name]
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes where the pod's volumes would exceed a limit in the CSINode object."""
+        if not pod.claims:
+            return ()
+        return (Rejection("node(s) exceed max volume count", self._over_limit(pod)),)
 
-    def is_taken(self, demand: Demand) -> bool:
-        """Return whether another pod has a claim that only one pod may have."""
-        for name in demand.claims:
-            place = demand.namespace, name
-            if place in self._rows and _ONE_POD in self._known.claims[place].spec.access_modes:
-                return True
-        return False
-
-    def full(self, demand: Demand) -> Flags:
-        """Return the nodes whose drivers take no more volumes."""
-        refused = np.zeros(self._nodes.size, np.bool_)
-        wanted: defaultdict[str, set[str]] = defaultdict(set)
-        for name in demand.claims:
-            driver, volume = self._volume_of(demand.namespace, name)
-            wanted[driver].add(volume)
-        limits = self._limits(wanted.keys())
+    def _over_limit(self, pod: PodInfo) -> NodeMask:
+        rejected = self._nodes.full_mask(value=False)
+        needed: defaultdict[str, set[str]] = defaultdict(set)
+        for name in pod.claims:
+            driver, handle = self._driver_and_handle(pod.namespace, name)
+            needed[driver].add(handle)
+        limits = self._limits(needed.keys())
         if not limits:
-            return refused
-        present: defaultdict[tuple[str, int], set[str]] = defaultdict(set)
-        for place, rows in self._rows.items():
-            driver, volume = self._volume_of(*place)
-            if driver in wanted:
+            return rejected
+        attached: defaultdict[tuple[str, int], set[str]] = defaultdict(set)
+        for key, rows in self._claim_users.items():
+            driver, handle = self._driver_and_handle(*key)
+            if driver in needed:
                 for row in rows:
-                    present[driver, row].add(volume)
-        for (driver, row), most in limits.items():
-            has = present[driver, row]
-            refused[row] |= not wanted[driver] <= has and len(wanted[driver] | has) > most
-        return refused
+                    attached[driver, row].add(handle)
+        for (driver, row), limit in limits.items():
+            new = needed[driver] - attached[driver, row]
+            rejected[row] |= bool(new) and len(new) + len(attached[driver, row]) > limit
+        return rejected
 
     def _limits(self, drivers: Container[str]) -> dict[tuple[str, int], int]:
-        """Return how many volumes of some drivers each node can have, if that is limited."""
+        """Return the volume limits of some CSI drivers, by driver and node row."""
         return {
-            (one.name, self._nodes.rows[node]): one.allocatable.count
-            for node, found in self._known.csi_nodes.items()
-            for one in found.spec.drivers or ()
-            if one.name in drivers
-            and one.allocatable.count is not None
+            (driver.name, self._nodes.rows[node]): driver.allocatable.count
+            for node, csi_node in self._storage.csi_nodes.items()
+            for driver in csi_node.spec.drivers or ()
+            if driver.name in drivers
+            and driver.allocatable.count is not None
             and node in self._nodes.rows
         }
 
-    def _volume_of(self, namespace: str, name: str) -> tuple[str, str]:
-        """Return the driver of a claim, and its volume or what stands for it; "" without one."""
-        claim = self._known.claims.get((namespace, name))
+    def _driver_and_handle(self, namespace: str, name: str) -> tuple[str, str]:
+        """Return a claim's CSI driver and volume handle, or empty strings.
+
+        An unbound claim counts as one volume of its class's provisioner.
+        """
+        claim = self._storage.claims.get((namespace, name))
         if claim is None:
             return "", ""
         if not claim.spec.volume_name:
-            kind = self._known.classes.get(claim.spec.storage_class_name)
-            return (kind.provisioner if kind else ""), f"{namespace}/{name}"
-        volume = self._known.volumes.get(claim.spec.volume_name)
+            storage_class = self._storage.classes.get(claim.spec.storage_class_name)
+            return (storage_class.provisioner if storage_class else ""), f"{namespace}/{name}"
+        volume = self._storage.volumes.get(claim.spec.volume_name)
         source = None if volume is None else volume.spec.csi
         return ("", "") if source is None else (source.driver, source.volume_handle)

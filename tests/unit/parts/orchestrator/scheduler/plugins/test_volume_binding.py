@@ -6,34 +6,34 @@ from typing import Any
 
 import msgspec
 import pytest
-from decube.parts.orchestrator.scheduler.volumes import SELECTED_NODE
 
-from decube.parts.orchestrator.scheduler.cache.cache import Cluster
-from decube.parts.orchestrator.scheduler.choosing import Chooser
-from decube.parts.orchestrator.scheduler.messages import explain_verdict
-from decube.parts.orchestrator.scheduler.plugins.volume_binding import Provision
-from decube.parts.orchestrator.scheduler.pod_info import Demand, Demands
-from decube.parts.orchestrator.scheduler.stored_volumes import (
+from decube.parts.orchestrator.model.volumes import SELECTED_NODE
+from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+from decube.parts.orchestrator.scheduler.framework import Framework
+from decube.parts.orchestrator.scheduler.plugins.volume_binding import ClaimBinding
+from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodInfoCache
+from decube.parts.orchestrator.scheduler.structs import (
+    Node,
     PersistentVolume,
     PersistentVolumeClaim,
+    Pod,
     StorageClass,
 )
-from decube.parts.orchestrator.scheduler.structs import Node, Pod
 
 
 @pytest.fixture
-def cluster() -> Cluster:
-    made = Cluster()
+def cache() -> SchedulerCache:
+    cache = SchedulerCache()
     for name in ("node-0", "node-1", "node-2"):
         node = {"metadata": {"name": name}, "status": {"allocatable": {"pods": "10"}}}
-        made.nodes.set(msgspec.convert(node, Node))
+        cache.nodes.set(msgspec.convert(node, Node))
     for name, provisioner in (("local", "kubernetes.io/no-provisioner"), ("disks", "example.com")):
         kind = {"provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}
-        made.volumes.classes[name] = msgspec.convert(kind, StorageClass)
-    return made
+        cache.storage.classes[name] = msgspec.convert(kind, StorageClass)
+    return cache
 
 
-def add_claim(cluster: Cluster, kind: str, volume: str = "", **annotations: str) -> None:
+def add_claim(cache: SchedulerCache, kind: str, volume: str = "", **annotations: str) -> None:
     claim = {
         "metadata": {"name": "data", "annotations": annotations},
         "spec": {
@@ -44,11 +44,11 @@ def add_claim(cluster: Cluster, kind: str, volume: str = "", **annotations: str)
         },
         "status": {"phase": "Bound" if volume else "Pending"},
     }
-    cluster.volumes.claims["default", "data"] = msgspec.convert(claim, PersistentVolumeClaim)
-    cluster.volumes.version += 1
+    cache.storage.claims["default", "data"] = msgspec.convert(claim, PersistentVolumeClaim)
+    cache.storage.version += 1
 
 
-def add_volume(cluster: Cluster, name: str, node: str, size: str = "1Gi") -> None:
+def add_volume(cache: SchedulerCache, name: str, node: str, size: str = "1Gi") -> None:
     fields = [{"key": "metadata.name", "operator": "In", "values": [node]}]
     volume = {
         "metadata": {"name": name},
@@ -59,46 +59,50 @@ def add_volume(cluster: Cluster, name: str, node: str, size: str = "1Gi") -> Non
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchFields": fields}]}},
         },
     }
-    cluster.volumes.volumes[name] = msgspec.convert(volume, PersistentVolume)
-    cluster.volumes.version += 1
+    cache.storage.volumes[name] = msgspec.convert(volume, PersistentVolume)
+    cache.storage.version += 1
 
 
-def demand() -> Demand:
+def pod_info() -> PodInfo:
     claim = {"persistentVolumeClaim": {"claimName": "data"}}
     spec: dict[str, Any] = {"containers": [{}], "volumes": [claim]}
     pod = {"metadata": {"name": "a", "namespace": "default"}, "spec": spec}
-    return Demands().of(msgspec.convert(pod, Pod))
+    return PodInfoCache().get(msgspec.convert(pod, Pod))
 
 
-def test_a_bound_volume_decides_the_node(cluster: Cluster) -> None:
-    add_volume(cluster, "disk", "node-1")
-    add_claim(cluster, "local", volume="disk")
-    assert Chooser(cluster).choose(demand()).node == "node-1"
-    assert cluster.volumes.provisions(demand(), "node-1") == []
+def test_a_bound_volume_decides_the_node(cache: SchedulerCache) -> None:
+    add_volume(cache, "disk", "node-1")
+    add_claim(cache, "local", volume="disk")
+    assert Framework(cache).schedule_pod(pod_info()).node == "node-1"
+    assert Framework(cache).volume_binding.claims_to_bind(pod_info(), "node-1") == []
 
 
-def test_the_smallest_volume_is_taken(cluster: Cluster) -> None:
+def test_the_smallest_volume_is_taken(cache: SchedulerCache) -> None:
     for name, size in (("tiny", "1Mi"), ("large", "9Gi"), ("right", "2Gi")):
-        add_volume(cluster, name, "node-2", size)
-    add_claim(cluster, "local")
-    assert Chooser(cluster).choose(demand()).node == "node-2"
-    assert cluster.volumes.provisions(demand(), "node-2") == [Provision("data", "right")]
+        add_volume(cache, name, "node-2", size)
+    add_claim(cache, "local")
+    assert Framework(cache).schedule_pod(pod_info()).node == "node-2"
+    assert Framework(cache).volume_binding.claims_to_bind(pod_info(), "node-2") == [
+        ClaimBinding("data", "right")
+    ]
 
 
-def test_a_new_volume_is_made_for_the_chosen_node(cluster: Cluster) -> None:
-    add_claim(cluster, "disks")
-    assert cluster.volumes.provisions(demand(), "node-0") == [Provision("data", "")]
-    add_claim(cluster, "disks", **{SELECTED_NODE: "node-2"})
-    assert Chooser(cluster).choose(demand()).node == "node-2"
+def test_a_new_volume_is_made_for_the_chosen_node(cache: SchedulerCache) -> None:
+    add_claim(cache, "disks")
+    assert Framework(cache).volume_binding.claims_to_bind(pod_info(), "node-0") == [
+        ClaimBinding("data", "")
+    ]
+    add_claim(cache, "disks", **{SELECTED_NODE: "node-2"})
+    assert Framework(cache).schedule_pod(pod_info()).node == "node-2"
 
 
-def test_a_waiting_pod_names_the_missing_volume(cluster: Cluster) -> None:
+def test_a_waiting_pod_names_the_missing_volume(cache: SchedulerCache) -> None:
     def why() -> str:
-        return explain_verdict(3, Chooser(cluster).choose(demand()).verdict)
+        return Framework(cache).run_filters(pod_info()).message(3)
 
     start = "0/3 nodes are available:"
-    assert why() == f'{start} persistentvolumeclaim "data" not found.'
-    add_claim(cluster, "")
+    assert why() == f'{start} persistentvolumeclaim "data" not result.'
+    add_claim(cache, "")
     assert why() == f"{start} pod has unbound immediate PersistentVolumeClaims."
-    add_claim(cluster, "local")
+    add_claim(cache, "local")
     assert why() == f"{start} 3 node(s) didn't find available persistent volumes to bind."

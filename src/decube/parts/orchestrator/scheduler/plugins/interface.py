@@ -1,0 +1,62 @@
+"""The result types and helpers that all plugins share.
+
+A plugin evaluates one pod on all nodes at once. Its `filter` returns the nodes that it rejects, by
+reason. Its `score` returns 0 to 100 for each node, or None if it has no opinion about the pod; only
+the scores of feasible nodes are meaningful.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from weakref import WeakKeyDictionary
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
+
+MAX_NODE_SCORE: Final = 100
+ValueT = TypeVar("ValueT")
+
+
+class Rejection(NamedTuple):
+    """The nodes that a filter rejects for one reason."""
+
+    reason: str
+    nodes: NodeMask
+    unresolvable: NodeMask | None = None
+    """The rejected nodes where preemption cannot help: `UnschedulableAndUnresolvable`."""
+
+
+Rejections = tuple[Rejection, ...]
+
+
+def unresolvable(reason: str, nodes: NodeMask) -> Rejection:
+    """Return a rejection that preemption cannot resolve on any of the nodes."""
+    return Rejection(reason, nodes, nodes)
+
+
+def normalize(values: NodeValues, feasible: NodeMask) -> NodeValues:
+    """Scale scores so that the best feasible node has 100, like `DefaultNormalizeScore`."""
+    scores: NodeValues = MAX_NODE_SCORE * values // max(1, values[feasible].max())
+    return scores
+
+
+class PodMemo(Generic[ValueT]):
+    """Memoizes a function of a `PodInfo` until the version of its other inputs changes."""
+
+    def __init__(self, compute: Callable[[PodInfo], ValueT]) -> None:
+        self._compute = compute
+        self._version = -1
+        self._values: WeakKeyDictionary[PodInfo, ValueT] = WeakKeyDictionary()
+
+    def get(self, pod: PodInfo, version: int) -> ValueT:
+        """Return the memoized value for a pod, computing it if necessary."""
+        if version != self._version:
+            self._version = version
+            self._values.clear()
+        value = self._values.get(pod)
+        if value is None:
+            value = self._values[pod] = self._compute(pod)
+        return value

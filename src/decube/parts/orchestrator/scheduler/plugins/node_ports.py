@@ -1,0 +1,36 @@
+"""The `NodePorts` plugin: two pods on a node cannot use the same `hostPort`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.scheduler.plugins.interface import Rejection
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
+
+_WILDCARD_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
+
+
+class NodePortsPlugin:
+    """Filters nodes by the host ports that their pods use."""
+
+    def __init__(self, cache: SchedulerCache) -> None:
+        self._cache = cache
+
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes on which one of the pod's host ports is in use."""
+        if not pod.host_ports:
+            return ()
+        conflicts = self._cache.nodes.full_mask(value=False)
+        for port in pod.host_ports:
+            in_use = self._cache.host_ports.get((port.protocol, port.host_port), {})
+            for row, host_ips in in_use.items():
+                conflicts[row] |= any(_overlap(port.host_ip, host_ip) for host_ip in host_ips)
+        return (Rejection("node(s) didn't have free ports for the requested pod ports", conflicts),)
+
+
+def _overlap(left_ip: str, right_ip: str) -> bool:
+    return left_ip in _WILDCARD_IPS or right_ip in _WILDCARD_IPS or left_ip == right_ip

@@ -1,0 +1,86 @@
+"""The `TaintToleration` and `NodeUnschedulable` plugins.
+
+Nodes share few distinct sets of taints, so tolerations are matched once for each set.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from decube.parts.orchestrator.model.taints import (
+    TAINT_UNSCHEDULABLE,
+    find_toleration,
+    untolerated_taints,
+)
+from decube.parts.orchestrator.scheduler.plugins.interface import (
+    MAX_NODE_SCORE,
+    PodMemo,
+    normalize,
+    unresolvable,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Taint
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
+
+_UNSCHEDULABLE: Final[Taint] = {"key": TAINT_UNSCHEDULABLE, "effect": "NoSchedule"}
+
+
+class NodeUnschedulablePlugin:
+    """Filters out cordoned nodes."""
+
+    def __init__(self, nodes: NodeTable) -> None:
+        self._nodes = nodes
+        self._version = -1
+        self._cordoned = nodes.full_mask(value=False)
+
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes with `spec.unschedulable`, unless the pod tolerates that taint."""
+        if find_toleration(pod.spec.tolerations, _UNSCHEDULABLE) is not None:
+            return ()
+        if self._version != self._nodes.version:
+            self._version = self._nodes.version
+            self._cordoned = np.array([node.spec.unschedulable for node in self._nodes.nodes])
+        return (unresolvable("node(s) were unschedulable", self._cordoned),)
+
+
+class TaintTolerationPlugin:
+    """Filters nodes by `NoSchedule` and `NoExecute` taints, and scores by `PreferNoSchedule`."""
+
+    def __init__(self, nodes: NodeTable) -> None:
+        self._nodes = nodes
+        self._tolerated = PodMemo(self._match_tolerations)
+
+    def tolerated_nodes(self, pod: PodInfo) -> NodeMask:
+        """Return the nodes whose `NoSchedule` and `NoExecute` taints a pod tolerates."""
+        return self._tolerated.get(pod, self._nodes.version)
+
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes with a taint that the pod does not tolerate."""
+        return (unresolvable("node(s) had untolerated taint(s)", ~self.tolerated_nodes(pod)),)
+
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
+        """Score a node lower for each `PreferNoSchedule` taint that the pod does not tolerate."""
+        by_taint_set = [
+            sum(
+                taint["effect"] == "PreferNoSchedule"
+                and find_toleration(pod.spec.tolerations, taint) is None
+                for taint in taints
+            )
+            for taints in self._nodes.taint_sets
+        ]
+        if not any(by_taint_set):
+            return None
+        counts = np.array(by_taint_set, np.int64)[self._nodes.taint_set_index]
+        return MAX_NODE_SCORE - normalize(counts, feasible)
+
+    def _match_tolerations(self, pod: PodInfo) -> NodeMask:
+        by_taint_set = [
+            not untolerated_taints(taints, pod.spec.tolerations)
+            for taints in self._nodes.taint_sets
+        ]
+        return np.array(by_taint_set)[self._nodes.taint_set_index]

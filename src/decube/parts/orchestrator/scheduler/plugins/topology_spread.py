@@ -1,0 +1,121 @@
+"""The `PodTopologySpread` plugin: `spec.topologySpreadConstraints`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, SupportsInt
+
+import numpy as np
+
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
+from decube.parts.orchestrator.scheduler.plugins.interface import (
+    MAX_NODE_SCORE,
+    Rejection,
+    unresolvable,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
+    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.plugins.node_affinity import NodeAffinityPlugin
+    from decube.parts.orchestrator.scheduler.plugins.taint_toleration import TaintTolerationPlugin
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo, SpreadConstraint
+
+_REASON: Final = "node(s) didn't match pod topology spread constraints"
+
+
+class PodTopologySpreadPlugin:
+    """Filters nodes by `DoNotSchedule` constraints, and scores them by `ScheduleAnyway` ones."""
+
+    def __init__(
+        self, cache: SchedulerCache, affinity: NodeAffinityPlugin, taints: TaintTolerationPlugin
+    ) -> None:
+        self._nodes = cache.nodes
+        self._pod_counts = cache.pod_counts
+        self._affinity = affinity
+        self._taints = taints
+
+    def filter(self, pod: PodInfo) -> Rejections:
+        """Reject the nodes that lack a topology label, or where `maxSkew` would be exceeded."""
+        constraints = pod.hard_spread_constraints
+        if not constraints:
+            return ()
+        nodes = self._nodes
+        missing_label, skewed = nodes.full_mask(value=False), nodes.full_mask(value=False)
+        labeled = self._with_topology_labels(constraints, nodes.exists)
+        for constraint in constraints:
+            spec, eligible = constraint.spec, self._eligible(pod, constraint, labeled)
+            domains = nodes.domains(spec.topology_key)
+            missing_label |= (domains == 0) & ~skewed
+            matching = np.where(eligible, self._pod_counts.matching(constraint.selector), 0)
+            in_domain = nodes.sum_by_domain(spec.topology_key, matching)
+            domain_count = len(np.unique(domains[eligible]))
+            global_minimum = 0
+            if domain_count and domain_count >= spec.min_domains:
+                global_minimum = int(in_domain[eligible].min())
+            self_match = self._pod_counts.matches(pod, constraint.selector)
+            skewed |= (in_domain + self_match - global_minimum > spec.max_skew) & ~missing_label
+        return (
+            unresolvable(f"{_REASON} (missing required label)", missing_label),
+            Rejection(_REASON, skewed),
+        )
+
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
+        """Prefer the nodes whose topology domains have the fewest matching pods."""
+        constraints = pod.soft_spread_constraints
+        if not constraints:
+            return None
+        # The system's default constraints also apply to nodes without the topology labels.
+        explicit = constraints if pod.spec.topology_spread_constraints else ()
+        labeled = self._with_topology_labels(explicit, self._nodes.exists)
+        scored = self._with_topology_labels(explicit, feasible)
+        total = np.zeros(self._nodes.size)
+        for constraint in constraints:
+            spec = constraint.spec
+            domains = self._nodes.domains(spec.topology_key)
+            matching = self._pod_counts.matching(constraint.selector)
+            if spec.topology_key == LABEL_HOSTNAME:
+                weight = _topology_weight(np.count_nonzero(scored))
+                total += np.where(domains > 0, matching * weight + (spec.max_skew - 1), 0)
+            else:
+                # Computed for the domains, of which there are few, and then looked up by node.
+                weight = _topology_weight(np.count_nonzero(np.bincount(domains[scored])))
+                counts = np.bincount(domains, matching * self._eligible(pod, constraint, labeled))
+                by_domain = counts * weight + (spec.max_skew - 1)
+                by_domain[0] = 0
+                total += by_domain[domains]
+        return _normalize_reversed(np.rint(total).astype(np.int64), scored)
+
+    def _with_topology_labels(
+        self, constraints: Iterable[SpreadConstraint], nodes: NodeMask
+    ) -> NodeMask:
+        """Narrow a mask to the nodes that have the `topologyKey` label of every constraint."""
+        for constraint in constraints:
+            nodes = nodes & (self._nodes.domains(constraint.spec.topology_key) > 0)
+        return nodes
+
+    def _eligible(self, pod: PodInfo, constraint: SpreadConstraint, nodes: NodeMask) -> NodeMask:
+        """Narrow a mask by a constraint's `nodeAffinityPolicy` and `nodeTaintsPolicy`."""
+        if constraint.spec.node_affinity_policy == "Honor":
+            nodes = nodes & self._affinity.matching_nodes(pod)
+        if constraint.spec.node_taints_policy == "Honor":
+            nodes = nodes & self._taints.tolerated_nodes(pod)
+        return nodes
+
+
+def _topology_weight(domain_count: SupportsInt) -> float:
+    """Return a constraint's weight by its number of domains, like `topologyNormalizingWeight`."""
+    return float(np.log(int(domain_count) + 2))
+
+
+def _normalize_reversed(values: NodeValues, scored: NodeMask) -> NodeValues:
+    """Give the lowest value the highest score, and the nodes outside of `scored` the score 0."""
+    scored_values = values[scored]
+    if not len(scored_values):
+        return np.zeros_like(values)
+    low, high = scored_values.min(), scored_values.max()
+    if not high:
+        return np.where(scored, MAX_NODE_SCORE, 0)
+    return np.where(scored, MAX_NODE_SCORE * (high + low - values) // high, 0)
