@@ -74,7 +74,7 @@ def test_the_lowest_priority_pods_are_preempted() -> None:
     assert failure.nominated_node == "node-1"
     assert [key for key, _ in failure.victims] == [("", "pod-1-0")]
     assert failure.message == (
-        "0/3 nodes are available: 3 Insufficient cpu. preemption: plan a potential placement for "
+        "0/3 nodes are available: 3 Insufficient cpu. preemption: found a potential placement for "
         "pod on node node-1, preempting 1 victims"
     )
     # While the victim stops, nobody else has to leave. Then the pod gets the room.

@@ -101,7 +101,7 @@ def test_a_waiting_pod_names_the_missing_volume(cache: SchedulerCache) -> None:
         return Framework(cache).run_filters(pod_info()).message(3)
 
     start = "0/3 nodes are available:"
-    assert why() == f'{start} persistentvolumeclaim "data" not result.'
+    assert why() == f'{start} persistentvolumeclaim "data" not found.'
     add_claim(cache, "")
     assert why() == f"{start} pod has unbound immediate PersistentVolumeClaims."
     add_claim(cache, "local")
