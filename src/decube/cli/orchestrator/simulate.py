@@ -82,7 +82,7 @@ def nodes(
         decube simulate nodes
         decube simulate nodes --count 1000 --cpus 32
     """
-    from decube.parts.orchestrator.simulation.main import run
+    from decube.parts.orchestrator.simulation.cluster import run
 
     log_to_stderr()
     wanted = shape.checked(count, name)

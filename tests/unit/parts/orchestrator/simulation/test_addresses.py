@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from decube.parts.orchestrator.simulation.addresses import Addresses
+from decube.parts.orchestrator.simulation.pod_network import Addresses
 
 OLD, A, B, C = (("default", name) for name in ("old", "a", "b", "c"))
 

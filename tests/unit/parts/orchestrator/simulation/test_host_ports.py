@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from decube.parts.orchestrator.simulation.host_ports import HostPorts
+from decube.parts.orchestrator.simulation.pod_network import HostPorts
 
 
 def pod(port: int, **more: str) -> dict[str, Any]:

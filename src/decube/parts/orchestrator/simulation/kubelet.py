@@ -17,11 +17,10 @@ from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod, patch_pod_status
-from decube.parts.orchestrator.simulation.addresses import Addresses
-from decube.parts.orchestrator.simulation.host_ports import REFUSED, HostPorts
 from decube.parts.orchestrator.simulation.nodes import host_address
-from decube.parts.orchestrator.simulation.pods import Step, next_step
-from decube.parts.orchestrator.simulation.statuses import Host
+from decube.parts.orchestrator.simulation.pod_lifecycle import Step, next_step
+from decube.parts.orchestrator.simulation.pod_network import REFUSED, Addresses, HostPorts
+from decube.parts.orchestrator.simulation.pod_status import Host
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -20,18 +20,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.simulation.programs import MOMENT_S, end_of
-from decube.parts.orchestrator.simulation.statuses import (
+from decube.parts.orchestrator.simulation.pod_status import (
     Phase,
     conditions_of,
     ephemeral_statuses,
     observed,
     status_of,
 )
+from decube.parts.orchestrator.simulation.programs import MOMENT_S, end_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.simulation.statuses import Host
+    from decube.parts.orchestrator.simulation.pod_status import Host
 
 _PREFIX: Final = "simulation.decube.io/"
 _STOP_S: Final = 1.5

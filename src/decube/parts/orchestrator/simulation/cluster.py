@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.client.kubernetes.client import KubernetesClient
+from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unavailable
+from decube.kit.until_signal import run_until_signal
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.node_state.lease import (
     LEASE_DURATION_S,
@@ -17,20 +20,15 @@ from decube.parts.orchestrator.node_state.lease import (
     new_lease,
     renew_lease,
 )
-from decube.parts.orchestrator.simulation.kubelets import Kubelets
-from decube.parts.orchestrator.simulation.nodes import (
-    NodeShape,
-    node_name,
-    node_of,
-    status_of,
-)
-from decube.parts.orchestrator.simulation.reporting import report_usage
-from decube.parts.orchestrator.simulation.volumes import provide_volumes
+from decube.parts.orchestrator.simulation.kubelet import Kubelets
+from decube.parts.orchestrator.simulation.metrics import report_usage
+from decube.parts.orchestrator.simulation.nodes import NodeShape, node_name, node_of, status_of
+from decube.parts.orchestrator.simulation.provisioner import provide_volumes
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -124,3 +122,26 @@ class SimulatedNodes:
         except DecubeError as error:
             _log.warning("a lease could not be renewed", node=name, error=str(error))
             self._outdated.add(name)
+
+
+# MERGED Runs simulated nodes until a signal.
+
+
+def run(
+    access: ClientConfig, shape: NodeShape, count: int, registered: Callable[[int], None]
+) -> int:
+    """Register nodes and run their pods. Raises `DecubeError` if the API refuses that."""
+    run_until_signal(_run(access, shape, count, registered))
+    return 0
+
+
+async def _run(
+    access: ClientConfig, shape: NodeShape, count: int, registered: Callable[[int], None]
+) -> None:
+    api = KubernetesClient(access)
+    nodes = SimulatedNodes(api, SystemClock(), shape, count)
+    try:
+        await nodes.register(registered)
+        await nodes.run()
+    finally:
+        api.close()

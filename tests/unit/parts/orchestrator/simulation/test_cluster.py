@@ -10,8 +10,8 @@ from tests.support.waiting import wait_until_asleep
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.clock import ManualClock
+from decube.parts.orchestrator.simulation.cluster import SimulatedNodes
 from decube.parts.orchestrator.simulation.nodes import NodeShape
-from decube.parts.orchestrator.simulation.running import SimulatedNodes
 
 
 class Api(KubernetesClient):

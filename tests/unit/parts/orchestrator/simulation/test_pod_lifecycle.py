@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.simulation.pods import next_step
-from decube.parts.orchestrator.simulation.statuses import Host
+from decube.parts.orchestrator.simulation.pod_lifecycle import next_step
+from decube.parts.orchestrator.simulation.pod_status import Host
 
 HOST = Host("172.16.0.1", "10.128.0.1")
 START = datetime(2026, 1, 1, tzinfo=UTC)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from decube.parts.orchestrator.simulation.usage import usage_of
+from decube.parts.orchestrator.simulation.trial import usage_of
 
 
 def node(name: str, cpu: str) -> dict[str, Any]:

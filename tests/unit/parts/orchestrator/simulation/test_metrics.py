@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from decube.parts.orchestrator.simulation.consumption import reports_of
+from decube.parts.orchestrator.simulation.metrics import reports_of
 
 MI = 2**20
 

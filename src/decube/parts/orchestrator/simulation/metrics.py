@@ -12,11 +12,17 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final
 
+import structlog
+
+from decube.client.kubernetes.resource import Resource
+from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.metadata import Object
 
 _PREFIX: Final = "simulation.decube.io/"
@@ -75,3 +81,29 @@ def _amount(pod: Object, container: Object, resource: str) -> int:
             pass  # others can write anything there
     requested = container.get("resources", {}).get("requests", {}).get(resource)
     return _IDLE[resource] if requested is None else parse_quantity(requested).nano // 2
+
+
+# MERGED Reports what simulated nodes and their pods use, if the API takes such reports.
+
+REPORTS: Final = Resource("metrics.decube.io/v1", "nodereports")
+_PERIOD_S: Final = 10.0
+_AT_ONCE: Final = 50
+"""The nodes of one request."""
+_log = structlog.get_logger("decube.simulation")
+
+
+async def report_usage(
+    api: KubernetesClient, clock: Clock, nodes: Sequence[str], pods: Callable[[], Iterable[Object]]
+) -> None:
+    """Report every 10 seconds. Ends if the API belongs to another control plane."""
+    while True:
+        reports = reports_of(nodes, pods())
+        for start in range(0, len(reports), _AT_ONCE):
+            part = reports[start : start + _AT_ONCE]
+            try:
+                await api.call("POST", REPORTS.path(), {"nodes": part})
+            except NotFound:
+                return
+            except DecubeError as error:
+                _log.warning("the use of nodes could not be reported", error=str(error))
+            await clock.sleep(_PERIOD_S * len(part) / len(nodes))
