@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.admission.plugins.priority import SYSTEM
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.records import namespaces_of_pods
 from decube.parts.orchestrator.registry.storage.transactions import revision_equals
-from decube.parts.orchestrator.registry.strategies.api_services import local_service
+from decube.parts.orchestrator.registry.strategies.api_services import local_api_service
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ async def _create_expected_objects(resources: Registry) -> None:
             await resources.get(API_SERVICES, "", f"{version}.{group}")
         except StatusError as error:
             if error.reason == "NotFound":
-                missing.append(local_service(group, version, resources.timestamp))
+                missing.append(local_api_service(group, version, resources.timestamp))
     await resources.create_many(API_SERVICES, missing)
 
 

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.registry.storage.node_leases import (
     NODE_LEASE_NAMESPACE as NODE_LEASES,
 )
 from decube.parts.orchestrator.registry.storage.node_leases import parse_renewal
-from decube.parts.orchestrator.registry.strategies.core.nodes import keep_pods_away
+from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
 
 if TYPE_CHECKING:
@@ -129,7 +129,7 @@ class Writes:
             return json_answer(_SUCCESS, _CREATED)
         ensure_name_and_namespace(kind, item, target.namespace or "default")
         if kind.group_resource == "nodes":
-            item = keep_pods_away(item)
+            item = with_not_ready_taint(item)
         options.created_name = str(item["metadata"].get("name") or "")
         created = await self._resources.create(kind, item, options)
         options.created_name = created["metadata"]["name"]

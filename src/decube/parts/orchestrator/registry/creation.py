@@ -37,7 +37,7 @@ from decube.parts.orchestrator.registry.storage.versioned_store import as_writte
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.parts.orchestrator.validation.metadata import (
-    generated_name,
+    generate_name,
     init_metadata,
     raise_if_invalid,
 )
@@ -115,7 +115,7 @@ class Creation:
                 self._namespaces.forget(metadata["namespace"])
                 is_taken = False
             elif is_generated:
-                metadata["name"] = generated_name(metadata["generateName"])
+                metadata["name"] = generate_name(metadata["generateName"])
                 is_taken = True
             else:
                 raise already_exists(kind, metadata["name"])
@@ -158,7 +158,7 @@ class Creation:
         metadata = item["metadata"]
         for _ in range(_ATTEMPTS_MAX):
             exists = await self._namespaces.condition(kind, metadata)
-            names = {generated_name(metadata["generateName"]) for _ in range(number)}
+            names = {generate_name(metadata["generateName"]) for _ in range(number)}
             puts = [
                 Put(
                     kind.key(metadata.get("namespace", ""), name),

@@ -51,7 +51,7 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
     store_for,
 )
 from decube.parts.orchestrator.registry.strategies.all import strategy_of
-from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_VALUES
+from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_PRIORITIES
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.parts.orchestrator.validation.metadata import (
     preserve_system_fields,
@@ -84,7 +84,7 @@ _PERMANENT: Final = {
             PRIORITY_CLASSES.group_resource,
             name,
         ): "this is a system priority class and cannot be deleted"
-        for name in SYSTEM_VALUES
+        for name in SYSTEM_PRIORITIES
     },
 }
 _SERVER: Final = WriteOptions()

@@ -1,4 +1,4 @@
-"""The environment variables of containers, and references to fields of the pod."""
+"""Defaulting and validation of `env`, `envFrom` and downward API references."""
 
 from __future__ import annotations
 
@@ -6,15 +6,28 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import check_form, check_name, check_no_way_up
+from decube.parts.orchestrator.validation.values import (
+    validate_format,
+    validate_no_backsteps,
+    validate_required_format,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
+    from decube.parts.orchestrator.model.api import (
+        ConfigMapKeySelector,
+        Container,
+        EnvVar,
+        EphemeralContainer,
+        FileKeySelector,
+        ObjectFieldSelector,
+        ResourceFieldSelector,
+        SecretKeySelector,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_POD_FIELDS: Final = frozenset(
+_ENV_FIELD_PATHS: Final = frozenset(
     {
         "metadata.name",
         "metadata.namespace",
@@ -27,7 +40,7 @@ _POD_FIELDS: Final = frozenset(
         "status.podIPs",
     }
 )
-FILE_FIELDS: Final = frozenset(
+VOLUME_FIELD_PATHS: Final = frozenset(
     {
         "metadata.name",
         "metadata.namespace",
@@ -36,20 +49,22 @@ FILE_FIELDS: Final = frozenset(
         "metadata.uid",
     }
 )
-"""The fields that a volume can show as files."""
-_KNOWN_FIELDS: Final = _POD_FIELDS | FILE_FIELDS
-_KINDS: Final = ("cpu", "memory", "ephemeral-storage")
-_AMOUNTS: Final = frozenset(f"{side}.{kind}" for side in ("limits", "requests") for kind in _KINDS)
-_SIZES: Final = ("1", *(f"1{mark}{end}" for end in ("", "i") for mark in "kMGTPE"))
+"""The values of `fieldRef.fieldPath` that a downward API volume supports."""
+_ALL_FIELD_PATHS: Final = _ENV_FIELD_PATHS | VOLUME_FIELD_PATHS
+_RESOURCES: Final = ("cpu", "memory", "ephemeral-storage")
+_RESOURCE_FIELDS: Final = frozenset(
+    f"{field}.{resource}" for field in ("limits", "requests") for resource in _RESOURCES
+)
+_MEMORY_DIVISORS: Final = ("1", *(f"1{unit}{binary}" for binary in ("", "i") for unit in "kMGTPE"))
 _DIVISORS: Final = {
     "cpu": ("1m", "1"),
-    "memory": tuple(size.replace("ki", "Ki") for size in _SIZES),
+    "memory": tuple(size.replace("ki", "Ki") for size in _MEMORY_DIVISORS),
 }
-_TITLES: Final = {"ephemeral-storage": "local ephemeral storage"}
+_RESOURCE_DISPLAY_NAMES: Final = {"ephemeral-storage": "local ephemeral storage"}
 
 
-def default_environment(container: Object) -> None:
-    """Set the defaults of a container's variables."""
+def default_env(container: Container | EphemeralContainer) -> None:
+    """Set the defaults of a container's `env`."""
     for variable in container.get("env", ()):
         if source := variable.get("valueFrom"):
             if "fieldRef" in source:
@@ -58,9 +73,9 @@ def default_environment(container: Object) -> None:
                 source["fileKeyRef"].setdefault("optional", False)
 
 
-def variable_name(text: str) -> str:
-    """Return what is wrong with the name of a variable."""
-    if re.fullmatch(r"[ -<>-~]+", text):
+def _env_var_name(name: str) -> str:
+    """Return the error message for the name of an environment variable, "" if it is valid."""
+    if re.fullmatch(r"[ -<>-~]+", name):
         return ""
     return (
         "a valid environment variable name must consist only of printable ASCII characters other "
@@ -68,109 +83,126 @@ def variable_name(text: str) -> str:
     )
 
 
-def check_environment(container: Object, at: str, causes: FieldErrors) -> None:
-    """Check the variables of a container."""
-    for number, variable in enumerate(container.get("env", ())):
-        field = f"{at}.env[{number}]"
-        check_name(variable["name"], variable_name, f"{field}.name", causes)
+def validate_env(container: Container | EphemeralContainer, path: str, errors: FieldErrors) -> None:
+    """Validate a container's `env` and `envFrom`, like `ValidateEnv` and `ValidateEnvFrom`."""
+    for index, variable in enumerate(container.get("env", ())):
+        variable_path = f"{path}.env[{index}]"
+        validate_required_format(variable["name"], _env_var_name, f"{variable_path}.name", errors)
         if "valueFrom" in variable:
-            _check_source(variable, f"{field}.valueFrom", causes)
-    for number, source in enumerate(container.get("envFrom", ())):
-        field = f"{at}.envFrom[{number}]"
+            _validate_value_from(variable, f"{variable_path}.valueFrom", errors)
+    for index, source in enumerate(container.get("envFrom", ())):
+        source_path = f"{path}.envFrom[{index}]"
         if source.get("prefix"):
-            check_form(source["prefix"], variable_name, f"{field}.prefix", causes)
-        found = [name for name in ("configMapRef", "secretRef") if name in source]
-        for name in found:
-            place = f"{field}.{name}.name"
-            check_name(source[name].get("name"), formats.subdomain, place, causes)
-        if not found:
-            text = "must specify one of: `configMapRef` or `secretRef`"
-            causes.invalid(f"{at}.envFrom", "", text)
-        elif len(found) > 1:
-            text = "may not have more than one field specified at a time"
-            causes.invalid(f"{at}.envFrom", "", text)
+            validate_format(source["prefix"], _env_var_name, f"{source_path}.prefix", errors)
+        references = 0
+        for field in ("configMapRef", "secretRef"):
+            if field in source:
+                references += 1
+                name_path = f"{source_path}.{field}.name"
+                validate_required_format(
+                    source[field].get("name"), formats.subdomain, name_path, errors
+                )
+        if not references:
+            detail = "must specify one of: `configMapRef` or `secretRef`"
+            errors.invalid(f"{path}.envFrom", "", detail)
+        elif references > 1:
+            detail = "may not have more than one field specified at a time"
+            errors.invalid(f"{path}.envFrom", "", detail)
 
 
-def _check_source(variable: Object, at: str, causes: FieldErrors) -> None:
-    source = variable["valueFrom"]
-    found = [name for name in _SOURCES if name in source]
-    for name in found:
-        _SOURCES[name](source[name], f"{at}.{name}", causes)
-    if not found:
-        text = (
+def _validate_value_from(variable: EnvVar, path: str, errors: FieldErrors) -> None:
+    source: Mapping[str, object] = variable["valueFrom"]
+    present = [name for name in _SOURCE_VALIDATORS if name in source]
+    for name in present:
+        _SOURCE_VALIDATORS[name](source[name], f"{path}.{name}", errors)
+    if not present:
+        detail = (
             "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, "
             "`secretKeyRef` or `fileKeyRef`"
         )
-        causes.invalid(at, "", text)
+        errors.invalid(path, "", detail)
     elif variable.get("value"):
-        causes.invalid(at, "", "may not be specified when `value` is not empty")
-    elif len(found) > 1:
-        causes.invalid(at, "", "may not have more than one field specified at a time")
+        errors.invalid(path, "", "may not be specified when `value` is not empty")
+    elif len(present) > 1:
+        errors.invalid(path, "", "may not have more than one field specified at a time")
 
 
-def check_field(
-    reference: Object, at: str, causes: FieldErrors, choices: frozenset[str] = _POD_FIELDS
+def validate_field_ref(
+    reference: ObjectFieldSelector,
+    path: str,
+    errors: FieldErrors,
+    allowed: frozenset[str] = _ENV_FIELD_PATHS,
 ) -> None:
-    """Check a reference to a field of the pod."""
-    path = reference["fieldPath"]
-    if not path:
-        causes.required(f"{at}.fieldPath")
+    """Validate a downward API `fieldRef`, like `validateObjectFieldSelector`."""
+    field_path = reference["fieldPath"]
+    if not field_path:
+        errors.required(f"{path}.fieldPath")
         return
-    name, bracket, key = path.partition("['")
+    name, bracket, key = field_path.partition("['")
     if bracket and key.endswith("']"):
         key = key.removesuffix("']")
         if name not in ("metadata.annotations", "metadata.labels"):
-            text = f"error converting fieldPath: field label does not support subscript: {path}"
-            causes.invalid(f"{at}.fieldPath", path, text)
+            detail = (
+                f"error converting fieldPath: field label does not support subscript: {field_path}"
+            )
+            errors.invalid(f"{path}.fieldPath", field_path, detail)
         else:
-            text = key.lower() if name.endswith("annotations") else key
-            check_form(text, formats.qualified_name, at, causes)
-    elif path not in _KNOWN_FIELDS:
-        text = f"error converting fieldPath: field label not supported: {path}"
-        causes.invalid(f"{at}.fieldPath", path, text)
-    elif path not in choices:
-        causes.unsupported(f"{at}.fieldPath", path, choices)
+            key = key.lower() if name.endswith("annotations") else key
+            validate_format(key, formats.qualified_name, path, errors)
+    elif field_path not in _ALL_FIELD_PATHS:
+        detail = f"error converting fieldPath: field label not supported: {field_path}"
+        errors.invalid(f"{path}.fieldPath", field_path, detail)
+    elif field_path not in allowed:
+        errors.unsupported(f"{path}.fieldPath", field_path, allowed)
 
 
-def check_amount_reference(
-    reference: Object, at: str, causes: FieldErrors, *, needs_container: bool = False
+def validate_resource_field_ref(
+    reference: ResourceFieldSelector,
+    path: str,
+    errors: FieldErrors,
+    *,
+    needs_container: bool = False,
 ) -> None:
-    """Check a reference to an amount that a container requests or may use."""
+    """Validate a `resourceFieldRef`, like `validateContainerResourceFieldSelector`."""
     name = reference["resource"]
-    _, _, kind = name.partition(".")
+    _, _, resource = name.partition(".")
     if needs_container and not reference.get("containerName"):
-        causes.required(f"{at}.containerName")
+        errors.required(f"{path}.containerName")
     elif not name:
-        causes.required(f"{at}.resource")
-    elif name not in _AMOUNTS and not kind.startswith("hugepages-"):
-        causes.unsupported(f"{at}.resource", name, _AMOUNTS)
-    divisor, choices = reference.get("divisor", "0"), _DIVISORS.get(kind, _DIVISORS["memory"])
-    if name and divisor != "0" and divisor not in choices:
-        shown = f"{' and '.join(choices)}" if kind == "cpu" else ", ".join(choices)
-        title = _TITLES.get(kind, kind.partition("-")[0])
-        text = f"only divisor's values {shown} are supported with the {title} resource"
-        causes.invalid(f"{at}.divisor", name, text)
+        errors.required(f"{path}.resource")
+    elif name not in _RESOURCE_FIELDS and not resource.startswith("hugepages-"):
+        errors.unsupported(f"{path}.resource", name, _RESOURCE_FIELDS)
+    divisor, allowed = reference.get("divisor", "0"), _DIVISORS.get(resource, _DIVISORS["memory"])
+    if name and divisor != "0" and divisor not in allowed:
+        listed = f"{' and '.join(allowed)}" if resource == "cpu" else ", ".join(allowed)
+        display_name = _RESOURCE_DISPLAY_NAMES.get(resource, resource.partition("-")[0])
+        detail = f"only divisor's values {listed} are supported with the {display_name} resource"
+        errors.invalid(f"{path}.divisor", name, detail)
 
 
-def _check_key(reference: Object, at: str, causes: FieldErrors) -> None:
-    """Check a reference to a key of a ConfigMap or Secret."""
-    check_form(reference.get("name", ""), formats.subdomain, f"{at}.name", causes)
-    check_name(reference["key"], formats.data_key, f"{at}.key", causes)
+def _validate_key_ref(
+    reference: ConfigMapKeySelector | SecretKeySelector, path: str, errors: FieldErrors
+) -> None:
+    """Validate a `configMapKeyRef` or `secretKeyRef`."""
+    validate_format(reference.get("name", ""), formats.subdomain, f"{path}.name", errors)
+    validate_required_format(reference["key"], formats.config_map_key, f"{path}.key", errors)
 
 
-def _check_file(reference: Object, at: str, causes: FieldErrors) -> None:
-    check_name(reference["key"], variable_name, f"{at}.key", causes)
-    check_name(reference["volumeName"], formats.dns_label, f"{at}.volumeName", causes)
+def _validate_file_key_ref(reference: FileKeySelector, path: str, errors: FieldErrors) -> None:
+    validate_required_format(reference["key"], _env_var_name, f"{path}.key", errors)
+    validate_required_format(
+        reference["volumeName"], formats.dns_label, f"{path}.volumeName", errors
+    )
     if reference["path"]:
-        check_no_way_up(reference["path"], f"{at}.path", causes)
+        validate_no_backsteps(reference["path"], f"{path}.path", errors)
     else:
-        causes.required(f"{at}.path")
+        errors.required(f"{path}.path")
 
 
-_SOURCES: Final[dict[str, Callable[[dict[str, Any], str, FieldErrors], None]]] = {
-    "fieldRef": check_field,
-    "resourceFieldRef": check_amount_reference,
-    "configMapKeyRef": _check_key,
-    "secretKeyRef": _check_key,
-    "fileKeyRef": _check_file,
+_SOURCE_VALIDATORS: Final[dict[str, Callable[[Any, str, FieldErrors], None]]] = {
+    "fieldRef": validate_field_ref,
+    "resourceFieldRef": validate_resource_field_ref,
+    "configMapKeyRef": _validate_key_ref,
+    "secretKeyRef": _validate_key_ref,
+    "fileKeyRef": _validate_file_key_ref,
 }

@@ -1,6 +1,7 @@
-"""The forms of names, labels and keys. Each check returns what is wrong, "" if nothing is.
+"""The formats of names, labels and keys, like `k8s.io/apimachinery/pkg/util/validation`.
 
-The texts are those of Kubernetes, because programs and people search for them.
+Each function returns an error message, or "" for a valid string. The messages are those of
+Kubernetes, because programs and people search for them.
 """
 
 from __future__ import annotations
@@ -12,32 +13,32 @@ LABEL_MAX: Final = 63
 SUBDOMAIN_MAX: Final = 253
 
 
-class Form:
-    """A pattern with the text that explains it."""
+class RegexFormat:
+    """A string format defined by a regular expression and a maximum length."""
 
-    def __init__(self, pattern: str, rule: str, length_max: int, *examples: str) -> None:
+    def __init__(self, pattern: str, description: str, length_max: int, *examples: str) -> None:
         self._pattern = re.compile(pattern, re.ASCII)
         self._length_max = length_max
-        shown = " or ".join(f"'{example}', " for example in examples)
-        self._fault = f"{rule} (e.g. {shown}regex used for validation is '{pattern}')"
+        quoted = " or ".join(f"'{example}', " for example in examples)
+        self._message = f"{description} (e.g. {quoted}regex used for validation is '{pattern}')"
 
-    def __call__(self, text: str) -> str:
-        """Return what is wrong with a text."""
-        if len(text.encode()) > self._length_max:
+    def __call__(self, value: str) -> str:
+        """Return the error message for a string, "" if it is valid."""
+        if len(value.encode()) > self._length_max:
             return f"must be no more than {self._length_max} bytes"
-        return "" if self._pattern.fullmatch(text) else self._fault
+        return "" if self._pattern.fullmatch(value) else self._message
 
 
 _LABEL: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
-_WORD: Final = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
-subdomain: Final = Form(
+_QUALIFIED_NAME: Final = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
+subdomain: Final = RegexFormat(
     rf"{_LABEL}(\.{_LABEL})*",
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or "
     "'.', and must start and end with an alphanumeric character",
     SUBDOMAIN_MAX,
     "example.com",
 )
-_dns_label: Final = Form(
+_dns_label: Final = RegexFormat(
     _LABEL,
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and "
     "must start and end with an alphanumeric character",
@@ -47,13 +48,13 @@ _dns_label: Final = Form(
 )
 
 
-def dns_label(text: str) -> str:
-    """Check a part of a domain name."""
-    fault = _dns_label(text)
-    return "must not contain dots" if fault and not subdomain(text) and "." in text else fault
+def dns_label(value: str) -> str:
+    """Validate an RFC 1123 label, like `IsDNS1123Label`."""
+    problem = _dns_label(value)
+    return "must not contain dots" if problem and not subdomain(value) and "." in value else problem
 
 
-service_label: Final = Form(
+dns_1035_label: Final = RegexFormat(
     "[a-z]([-a-z0-9]*[a-z0-9])?",
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an "
     "alphabetic character, and end with an alphanumeric character",
@@ -61,8 +62,8 @@ service_label: Final = Form(
     "my-name",
     "abc-123",
 )
-label_value: Final = Form(
-    f"({_WORD})?",
+label_value: Final = RegexFormat(
+    f"({_QUALIFIED_NAME})?",
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or "
     "'.', and must start and end with an alphanumeric character",
     LABEL_MAX,
@@ -70,8 +71,8 @@ label_value: Final = Form(
     "my_value",
     "12345",
 )
-_name_part: Final = Form(
-    _WORD,
+_name_part: Final = RegexFormat(
+    _QUALIFIED_NAME,
     "name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end "
     "with an alphanumeric character",
     LABEL_MAX,
@@ -79,7 +80,7 @@ _name_part: Final = Form(
     "my.name",
     "123-abc",
 )
-_data_key: Final = Form(
+_config_map_key: Final = RegexFormat(
     "[-._a-zA-Z0-9]+",
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
     SUBDOMAIN_MAX,
@@ -89,13 +90,13 @@ _data_key: Final = Form(
 )
 
 
-def qualified_name(text: str) -> str:
-    """Check the key of a label or annotation, or the name of a finalizer: `PREFIX/NAME`."""
-    prefix, slash, name = text.rpartition("/")
+def qualified_name(value: str) -> str:
+    """Validate a `[PREFIX/]NAME` string, such as a label key, like `IsQualifiedName`."""
+    prefix, slash, name = value.rpartition("/")
     if slash and not prefix:
         return "prefix part must be non-empty"
-    if slash and (fault := subdomain(prefix)):
-        return f"prefix part {fault}"
+    if slash and (problem := subdomain(prefix)):
+        return f"prefix part {problem}"
     if not name:
         return "name part must be non-empty"
     if len(name) > LABEL_MAX:
@@ -103,18 +104,18 @@ def qualified_name(text: str) -> str:
     return _name_part(name)
 
 
-def data_key(text: str) -> str:
-    """Check a key of a ConfigMap or Secret, which can become the name of a file."""
-    if fault := _data_key(text):
-        return fault
-    if text in (".", ".."):
-        return f"must not be '{text}'"
-    return "must not start with '..'" if text.startswith("..") else ""
+def config_map_key(value: str) -> str:
+    """Validate a key of a ConfigMap or Secret, like `IsConfigMapKey`."""
+    if problem := _config_map_key(value):
+        return problem
+    if value in (".", ".."):
+        return f"must not be '{value}'"
+    return "must not start with '..'" if value.startswith("..") else ""
 
 
-def path_segment(text: str) -> str:
-    """Check a name that only has to fit into a URL, such as that of a Role."""
-    if text in (".", ".."):
-        return f"may not be '{text}'"
-    found = next((mark for mark in "/%" if mark in text), "")
-    return f"may not contain '{found}'" if found else ""
+def path_segment(value: str) -> str:
+    """Validate a name that only has to fit into a URL path, like `IsValidPathSegmentName`."""
+    if value in (".", ".."):
+        return f"may not be '{value}'"
+    illegal = next((character for character in "/%" if character in value), "")
+    return f"may not contain '{illegal}'" if illegal else ""

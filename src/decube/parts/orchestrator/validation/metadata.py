@@ -1,4 +1,4 @@
-"""The rules of `metadata`, which all kinds share."""
+"""The system fields and the validation of `ObjectMeta`, and of labels and label selectors."""
 
 from __future__ import annotations
 
@@ -9,34 +9,44 @@ from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import validate_format
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from decube.parts.orchestrator.model.api import (
+        LabelSelector,
+        LabelSelectorRequirement,
+        NodeSelectorRequirement,
+    )
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-_ANNOTATIONS_MAX: Final = 256 * 1024
+
+_ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
 # No vowels and no digits that look like letters, so that no words appear.
 SUFFIX_LETTERS: Final = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX_LENGTH: Final = 5
-_GENERATED_MAX: Final = 63 - _SUFFIX_LENGTH
-# What a client cannot choose.
-_SERVERS_OWN: Final = ("selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
+_PREFIX_LENGTH_MAX: Final = 63 - _SUFFIX_LENGTH
+# Only the server sets these.
+_SYSTEM_FIELDS: Final = ("selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
+_SET_OPERATORS: Final = ("In", "NotIn")
+_EXISTENCE_OPERATORS: Final = ("Exists", "DoesNotExist")
+_NUMERIC_OPERATORS: Final = ("Gt", "Lt")
 
 
-def generated_name(start: str) -> str:
-    """Return a new name with this start."""
+def generate_name(prefix: str) -> str:
+    """Return a `generateName` prefix with a random suffix, like `names.SimpleNameGenerator`."""
     suffix = "".join(secrets.choice(SUFFIX_LETTERS) for _ in range(_SUFFIX_LENGTH))
-    return f"{start[:_GENERATED_MAX]}{suffix}"
+    return f"{prefix[:_PREFIX_LENGTH_MAX]}{suffix}"
 
 
 def ensure_name_and_namespace(
-    kind: ResourceKind, item: Object, namespace: str, name: str = ""
+    kind: ResourceKind, obj: Object, namespace: str, name: str = ""
 ) -> None:
-    """Set the namespace, and compare both with those of the URL. Raises `Refused`."""
-    if item.get("metadata") is None:
-        item["metadata"] = {}
-    if not isinstance(metadata := item["metadata"], dict):
+    """Set an object's name and namespace from the URL. Raises `StatusError` if they differ."""
+    if obj.get("metadata") is None:
+        obj["metadata"] = {}
+    if not isinstance(metadata := obj["metadata"], dict):
         raise bad_request("the metadata of an object is an object")
     given = metadata.get("namespace", "")
     if kind.is_namespaced:
@@ -54,111 +64,151 @@ def ensure_name_and_namespace(
 
 
 def init_metadata(metadata: dict[str, Any], uid: str, now: str) -> None:
-    """Set what the server decides about a new object."""
-    for name in _SERVERS_OWN:
+    """Set the system fields of a new object, and resolve `generateName`."""
+    for name in _SYSTEM_FIELDS:
         metadata.pop(name, None)
     if not metadata.get("name") and metadata.get("generateName"):
-        metadata["name"] = generated_name(metadata["generateName"])
+        metadata["name"] = generate_name(metadata["generateName"])
     metadata["uid"] = uid
     metadata["creationTimestamp"] = now
 
 
-def preserve_system_fields(metadata: dict[str, Any], before: dict[str, Any]) -> None:
-    """Keep what a client cannot change."""
-    metadata.setdefault("uid", before["uid"])
-    for name in ("creationTimestamp", "generation", *_SERVERS_OWN):
-        if name in before:
-            metadata[name] = before[name]
+def preserve_system_fields(metadata: dict[str, Any], old: dict[str, Any]) -> None:
+    """Copy the fields that clients cannot change from the stored object's metadata."""
+    metadata.setdefault("uid", old["uid"])
+    for name in ("creationTimestamp", "generation", *_SYSTEM_FIELDS):
+        if name in old:
+            metadata[name] = old[name]
         else:
             metadata.pop(name, None)
 
 
-def check_metadata(
+def _validate_object_meta(
     kind: ResourceKind,
     metadata: dict[str, Any],
-    check_name: Callable[[str], str],
-    causes: FieldErrors,
+    validate_name: Callable[[str], str],
+    errors: FieldErrors,
 ) -> None:
-    """Check the metadata of an object."""
+    """Validate the metadata of an object, like `ValidateObjectMeta`."""
     name = metadata.get("name", "")
     if not name:
-        causes.required("metadata.name", "name or generateName is required")
-    elif fault := check_name(name):
-        causes.invalid("metadata.name", name, fault)
+        errors.required("metadata.name", "name or generateName is required")
+    elif problem := validate_name(name):
+        errors.invalid("metadata.name", name, problem)
     if not kind.is_namespaced and metadata.get("namespace"):
-        causes.forbidden("metadata.namespace", "not allowed on this type")
-    check_labels(metadata.get("labels"), "metadata.labels", causes)
+        errors.forbidden("metadata.namespace", "not allowed on this type")
+    validate_labels(metadata.get("labels"), "metadata.labels", errors)
     size = 0
     for key, value in metadata.get("annotations", {}).items():
         size += len(key.encode()) + len(value.encode())
-        if fault := formats.qualified_name(key.lower()):
-            causes.invalid("metadata.annotations", key, fault)
-    if size > _ANNOTATIONS_MAX:
-        causes.too_long("metadata.annotations", _ANNOTATIONS_MAX)
-    _check_owners(metadata.get("ownerReferences", ()), causes)
+        if problem := formats.qualified_name(key.lower()):
+            errors.invalid("metadata.annotations", key, problem)
+    if size > _ANNOTATIONS_BYTES_MAX:
+        errors.too_long("metadata.annotations", _ANNOTATIONS_BYTES_MAX)
+    _validate_owner_references(metadata.get("ownerReferences", ()), errors)
     finalizers = metadata.get("finalizers", ())
     for finalizer in finalizers:
-        if fault := formats.qualified_name(finalizer):
-            causes.invalid("metadata.finalizers", finalizer, fault)
+        if problem := formats.qualified_name(finalizer):
+            errors.invalid("metadata.finalizers", finalizer, problem)
     if ORPHAN in finalizers and FOREGROUND in finalizers:
-        text = f"finalizer {ORPHAN} and {FOREGROUND} cannot be both set"
-        causes.invalid("metadata.finalizers", finalizers, text)
+        detail = f"finalizer {ORPHAN} and {FOREGROUND} cannot be both set"
+        errors.invalid("metadata.finalizers", finalizers, detail)
 
 
 def raise_if_invalid(
-    kind: ResourceKind, item: Object, check_name: Callable[[str], str], causes: FieldErrors
+    kind: ResourceKind, obj: Object, validate_name: Callable[[str], str], errors: FieldErrors
 ) -> None:
-    """Check the metadata, and raise `Refused` if that or anything before found a cause."""
-    all_causes = FieldErrors()
-    check_metadata(kind, item["metadata"], check_name, all_causes)
-    all_causes += causes
-    if all_causes:
-        raise invalid(kind, item["metadata"].get("name", ""), all_causes)
+    """Validate the metadata. Raise `StatusError` with its errors and `errors`, if there are any."""
+    all_errors = FieldErrors()
+    _validate_object_meta(kind, obj["metadata"], validate_name, all_errors)
+    all_errors += errors
+    if all_errors:
+        raise invalid(kind, obj["metadata"].get("name", ""), all_errors)
 
 
-def check_labels(labels: dict[str, str] | None, field: str, causes: FieldErrors) -> None:
-    """Check labels, or the ones that a selector wants."""
+def validate_labels(labels: dict[str, str] | None, path: str, errors: FieldErrors) -> None:
+    """Validate the keys and values of labels, like `ValidateLabels`."""
     for key, value in (labels or {}).items():
-        if fault := formats.qualified_name(key):
-            causes.invalid(field, key, fault)
-        if fault := formats.label_value(value):
-            causes.invalid(field, value, fault)
+        if problem := formats.qualified_name(key):
+            errors.invalid(path, key, problem)
+        if problem := formats.label_value(value):
+            errors.invalid(path, value, problem)
 
 
-def _check_owners(owners: list[dict[str, Any]] | tuple[()], causes: FieldErrors) -> None:
+def _validate_owner_references(
+    owners: list[dict[str, Any]] | tuple[()], errors: FieldErrors
+) -> None:
     controller = ""
-    for number, owner in enumerate(owners):
-        field = f"metadata.ownerReferences[{number}]"
+    for index, owner in enumerate(owners):
+        path = f"metadata.ownerReferences[{index}]"
         for name in ("apiVersion", "kind", "name", "uid"):
             if not owner.get(name):
-                causes.required(f"{field}.{name}", "must not be empty")
+                errors.required(f"{path}.{name}", "must not be empty")
         if (owner.get("apiVersion"), owner.get("kind")) == ("v1", "Event"):
-            causes.invalid(field, owner, "/v1, Kind=Event is disallowed from being an owner")
+            errors.invalid(path, owner, "/v1, Kind=Event is disallowed from being an owner")
         if owner.get("controller"):
-            named = f"{owner.get('kind')}/{owner.get('name')}"
+            reference = f"{owner.get('kind')}/{owner.get('name')}"
             if controller:
-                causes.invalid(
+                errors.invalid(
                     "metadata.ownerReferences",
                     owners,
                     'Only one reference can have Controller set to true. Found "true" in '
-                    f"references for {controller} and {named}",
+                    f"references for {controller} and {reference}",
                 )
-            controller = named
+            controller = reference
 
 
 def validate_object_meta_update(
-    metadata: dict[str, Any], before: dict[str, Any], causes: FieldErrors
+    metadata: dict[str, Any], old: dict[str, Any], errors: FieldErrors
 ) -> None:
-    """Check what cannot change."""
+    """Validate that uid, name and namespace are unchanged, and no finalizer follows a deletion."""
     for name in ("uid", "name", "namespace"):
-        if metadata.get(name) != before.get(name):
-            causes.invalid(f"metadata.{name}", metadata.get(name, ""), IMMUTABLE)
-    if before.get("deletionTimestamp"):
-        new = set(metadata.get("finalizers", ())) - set(before.get("finalizers", ()))
-        if new:
-            listed = ", ".join(f'"{one}"' for one in sorted(new))
-            causes.forbidden(
+        if metadata.get(name) != old.get(name):
+            errors.invalid(f"metadata.{name}", metadata.get(name, ""), IMMUTABLE)
+    if old.get("deletionTimestamp"):
+        added = set(metadata.get("finalizers", ())) - set(old.get("finalizers", ()))
+        if added:
+            listed = ", ".join(f'"{finalizer}"' for finalizer in sorted(added))
+            errors.forbidden(
                 "metadata.finalizers",
                 "no new finalizers can be added if the object is being deleted, found new "
                 f"finalizers []string{{{listed}}}",
             )
+
+
+def validate_label_selector(selector: LabelSelector | None, path: str, errors: FieldErrors) -> None:
+    """Validate `matchLabels` and `matchExpressions`, like `ValidateLabelSelector`."""
+    if not selector:
+        return
+    validate_labels(selector.get("matchLabels"), f"{path}.matchLabels", errors)
+    for index, requirement in enumerate(selector.get("matchExpressions", ())):
+        validate_selector_requirement(requirement, f"{path}.matchExpressions[{index}]", errors)
+
+
+def validate_selector_requirement(
+    requirement: LabelSelectorRequirement | NodeSelectorRequirement,
+    path: str,
+    errors: FieldErrors,
+    *,
+    is_node_selector: bool = False,
+    allow_any_value: bool = False,
+) -> None:
+    """Validate one entry of `matchExpressions`. Node selectors also allow `Gt` and `Lt`."""
+    operator, values = requirement.get("operator"), requirement.get("values", ())
+    if operator in _SET_OPERATORS:
+        if not values:
+            detail = "must be specified when `operator` is 'In' or 'NotIn'"
+            errors.required(f"{path}.values", detail)
+    elif operator in _EXISTENCE_OPERATORS:
+        if values:
+            detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"
+            errors.forbidden(f"{path}.values", detail)
+    elif is_node_selector and operator in _NUMERIC_OPERATORS:
+        if len(values) != 1:
+            detail = "must be specified single value when `operator` is 'Lt' or 'Gt'"
+            errors.required(f"{path}.values", detail)
+    else:
+        errors.invalid(f"{path}.operator", operator or "", "not a valid selector operator")
+    validate_format(requirement.get("key", ""), formats.qualified_name, f"{path}.key", errors)
+    for index, value in enumerate(() if allow_any_value else values):
+        validate_format(value, formats.label_value, f"{path}.values[{index}]", errors)

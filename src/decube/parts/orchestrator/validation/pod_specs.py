@@ -1,51 +1,44 @@
-"""The spec of pods, which is also in the templates of Deployments, Jobs and other workloads.
-
-default_pod_spec(template["spec"])
-check_template(template, "spec.template", causes)
-"""
+"""Defaulting and validation of a `PodSpec`, in a pod or in the pod template of a workload."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.containers import (
-    CONTAINERS,
-    Surroundings,
-    check_containers,
+    PodContext,
     default_container,
+    validate_containers,
 )
-from decube.parts.orchestrator.validation.metadata import check_labels
-from decube.parts.orchestrator.validation.networking import check_networking
+from decube.parts.orchestrator.validation.metadata import validate_labels
+from decube.parts.orchestrator.validation.networking import _validate_networking
 from decube.parts.orchestrator.validation.resources import (
-    check_pod_resource,
-    check_requirements,
-    round_amounts,
+    round_quantities,
+    validate_pod_resource_name,
+    validate_resource_requirements,
 )
-from decube.parts.orchestrator.validation.scheduling import check_affinity, check_spread
-from decube.parts.orchestrator.validation.security_contexts import check_pod_security
-from decube.parts.orchestrator.validation.taints import check_tolerations
-from decube.parts.orchestrator.validation.values import check_form
-from decube.parts.orchestrator.validation.volumes import check_volumes, default_volume
+from decube.parts.orchestrator.validation.scheduling import (
+    validate_affinity,
+    validate_tolerations,
+    validate_topology_spread_constraints,
+)
+from decube.parts.orchestrator.validation.security_contexts import validate_pod_security_context
+from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.volumes import default_volume, validate_volumes
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import PodSpec, PodTemplateSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-RESTART_POLICIES: Final = ("Always", "OnFailure", "Never")
+_RESTART_POLICIES: Final = ("Always", "OnFailure", "Never")
 _PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
-_SYSTEMS: Final = frozenset({"linux", "windows"})
+_OPERATING_SYSTEMS: Final = frozenset({"linux", "windows"})
 _DEADLINE_MAX_S: Final = 2**31 - 1
-_NAMES: Final = {
-    "serviceAccountName": formats.subdomain,
-    "nodeName": formats.subdomain,
-    "priorityClassName": formats.subdomain,
-    "runtimeClassName": formats.subdomain,
-}
 
 
-def default_pod_spec(spec: Object) -> None:
-    """Set the defaults of a pod's spec, also of one in a template."""
+def default_pod_spec(spec: PodSpec) -> None:
+    """Set the defaults of the spec of a pod or pod template, like `SetDefaults_PodSpec`."""
     account = spec.get("serviceAccountName") or spec.get("serviceAccount")
     if account:
         spec["serviceAccountName"] = spec["serviceAccount"] = account
@@ -56,72 +49,75 @@ def default_pod_spec(spec: Object) -> None:
     spec.setdefault("schedulerName", "default-scheduler")
     for volume in spec.get("volumes", ()):
         default_volume(volume)
-    for name in CONTAINERS:
-        for container in spec.get(name) or ():
-            default_container(container)
-    round_amounts(spec.get("overhead"))
+    for container in all_containers(spec):
+        default_container(container)
+    round_quantities(spec.get("overhead"))
     for name in ("limits", "requests"):
-        round_amounts(spec.get("resources", {}).get(name))
+        round_quantities(spec.get("resources", {}).get(name))
 
 
-def check_template(template: Object, field: str, causes: FieldErrors) -> None:
-    """Check the template of a pod, such as `spec.template` of a Deployment."""
+def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErrors) -> None:
+    """Validate a pod template, such as a Deployment's, like `ValidatePodTemplateSpec`."""
     metadata = template.get("metadata", {})
-    check_labels(metadata.get("labels"), f"{field}.labels", causes)
+    validate_labels(metadata.get("labels"), f"{path}.labels", errors)
     for key in metadata.get("annotations", ()):
-        if fault := formats.qualified_name(key.lower()):
-            causes.invalid(f"{field}.annotations", key, fault)
-    check_pod_spec(template["spec"], f"{field}.spec", causes)
+        if problem := formats.qualified_name(key.lower()):
+            errors.invalid(f"{path}.annotations", key, problem)
+    validate_pod_spec(template["spec"], f"{path}.spec", errors)
     if template["spec"].get("ephemeralContainers"):
-        text = "ephemeral containers not allowed in pod template"
-        causes.forbidden(f"{field}.spec.ephemeralContainers", text)
+        detail = "ephemeral containers not allowed in pod template"
+        errors.forbidden(f"{path}.spec.ephemeralContainers", detail)
 
 
-def check_pod_spec(spec: Object, field: str, causes: FieldErrors) -> None:
-    """Check a pod's spec that has its defaults, also one in a template."""
-    volumes = check_volumes(spec.get("volumes", []), f"{field}.volumes", causes)
+def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrors) -> None:
+    """Validate a defaulted pod spec, like `ValidatePodSpec`."""
+    volumes = validate_volumes(spec.get("volumes", []), f"{path}.volumes", errors)
     claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
-    check_containers(Surroundings(volumes, spec, claims), field, causes)
-    check_requirements(spec.get("resources", {}), f"{field}.resources", causes, check_pod_resource)
-    check_requirements({"limits": spec.get("overhead", {})}, f"{field}.overhead", causes)
-    if spec["restartPolicy"] not in RESTART_POLICIES:
-        causes.unsupported(f"{field}.restartPolicy", spec["restartPolicy"], RESTART_POLICIES)
-    check_networking(spec, field, causes)
-    check_pod_security(spec, field, causes)
-    _check_placement(spec, field, causes)
-    for name, form in _NAMES.items():
+    validate_containers(PodContext(volumes, spec, claims), path, errors)
+    validate_resource_requirements(
+        spec.get("resources", {}), f"{path}.resources", errors, validate_pod_resource_name
+    )
+    validate_resource_requirements({"limits": spec.get("overhead", {})}, f"{path}.overhead", errors)
+    if spec["restartPolicy"] not in _RESTART_POLICIES:
+        errors.unsupported(f"{path}.restartPolicy", spec["restartPolicy"], _RESTART_POLICIES)
+    _validate_networking(spec, path, errors)
+    validate_pod_security_context(spec, path, errors)
+    _validate_scheduling(spec, path, errors)
+    for name in ("serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"):
         if spec.get(name):
-            check_form(spec[name], form, f"{field}.{name}", causes)
+            validate_format(spec[name], formats.subdomain, f"{path}.{name}", errors)
     deadline_s = spec.get("activeDeadlineSeconds")
     if deadline_s is not None and not 1 <= deadline_s <= _DEADLINE_MAX_S:
-        text = f"must be between 1 and {_DEADLINE_MAX_S}, inclusive"
-        causes.invalid(f"{field}.activeDeadlineSeconds", deadline_s, text)
+        detail = f"must be between 1 and {_DEADLINE_MAX_S}, inclusive"
+        errors.invalid(f"{path}.activeDeadlineSeconds", deadline_s, detail)
     policy = spec.get("preemptionPolicy", "Never")
     if policy not in _PREEMPTION_POLICIES:
-        causes.unsupported(f"{field}.preemptionPolicy", policy, _PREEMPTION_POLICIES)
+        errors.unsupported(f"{path}.preemptionPolicy", policy, _PREEMPTION_POLICIES)
     if "os" in spec:
         if not spec["os"]["name"]:
-            causes.required(f"{field}.os.name")
-        elif spec["os"]["name"] not in _SYSTEMS:
-            causes.unsupported(f"{field}.os", spec["os"]["name"], _SYSTEMS)
+            errors.required(f"{path}.os.name")
+        elif spec["os"]["name"] not in _OPERATING_SYSTEMS:
+            errors.unsupported(f"{path}.os", spec["os"]["name"], _OPERATING_SYSTEMS)
 
 
-def _check_placement(spec: Object, field: str, causes: FieldErrors) -> None:
-    """Check what the scheduler reads."""
-    check_labels(spec.get("nodeSelector"), f"{field}.nodeSelector", causes)
+def _validate_scheduling(spec: PodSpec, path: str, errors: FieldErrors) -> None:
+    """Validate the node selector, affinity, gates, topology spread constraints and tolerations."""
+    validate_labels(spec.get("nodeSelector"), f"{path}.nodeSelector", errors)
     if affinity := spec.get("affinity"):
-        check_affinity(affinity, f"{field}.affinity", causes)
-    for number, gate in enumerate(spec.get("readinessGates", ())):
-        place = f"{field}.readinessGates[{number}].conditionType"
-        check_form(gate["conditionType"], formats.qualified_name, place, causes)
+        validate_affinity(affinity, f"{path}.affinity", errors)
+    for index, readiness_gate in enumerate(spec.get("readinessGates", ())):
+        gate_path = f"{path}.readinessGates[{index}].conditionType"
+        validate_format(readiness_gate["conditionType"], formats.qualified_name, gate_path, errors)
     gates: set[str] = set()
-    for number, gate in enumerate(spec.get("schedulingGates", ())):
-        place = f"{field}.schedulingGates[{number}]"
-        check_form(gate["name"], formats.qualified_name, place, causes)
+    for index, gate in enumerate(spec.get("schedulingGates", ())):
+        gate_path = f"{path}.schedulingGates[{index}]"
+        validate_format(gate["name"], formats.qualified_name, gate_path, errors)
         if gate["name"] in gates:
-            causes.duplicate(place, gate["name"])
+            errors.duplicate(gate_path, gate["name"])
         gates.add(gate["name"])
     if constraints := spec.get("topologySpreadConstraints"):
-        check_spread(constraints, f"{field}.topologySpreadConstraints", causes)
+        validate_topology_spread_constraints(
+            constraints, f"{path}.topologySpreadConstraints", errors
+        )
     if tolerations := spec.get("tolerations"):
-        check_tolerations(tolerations, f"{field}.tolerations", causes)
+        validate_tolerations(tolerations, f"{path}.tolerations", errors)

@@ -2,8 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
+from decube.parts.orchestrator.model.api import (
+    Container,
+    Pod,
+    PodCondition,
+    PodSpec,
+    PodStatus,
+    Toleration,
+)
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.resource_lists import qos_class
@@ -11,26 +19,33 @@ from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREAC
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.decoding import decode_object, strict_decoding_error
 from decube.parts.orchestrator.validation.metadata import raise_if_invalid
-from decube.parts.orchestrator.validation.pod_specs import check_pod_spec, default_pod_spec
+from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_spec
 from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.metadata import Object
 
-_TOLERATED_S: Final = 300
+_DEFAULT_TOLERATION_S: Final = 300
+_IMMUTABLE_SPEC: Final = (
+    "pod updates may not change fields other than `spec.containers[*].image`,"
+    "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only "
+    "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set "
+    "to 1 if it was previously negative)"
+)
+_MUTABLE_FIELDS: Final = ("activeDeadlineSeconds", "tolerations", "schedulingGates")
 
 
-def decode_static_pod(manifest: Object) -> Object:
+def decode_static_pod(manifest: Object) -> Pod:
     """Decode the manifest of a static pod, rejecting unknown fields. Raises `StatusError`."""
     pod, field_problems = decode_object(PODS, manifest)
     if field_problems:
         raise strict_decoding_error(PODS, field_problems)
-    return pod
+    return cast(Pod, pod)
 
 
-def complete_static_pod(pod: Object) -> None:
+def complete_static_pod(pod: Pod) -> None:
     """Default and validate a static pod as the API server does a new pod. Raises `StatusError`."""
     errors = FieldErrors()
     default_pod(pod)
@@ -39,12 +54,12 @@ def complete_static_pod(pod: Object) -> None:
     raise_if_invalid(PODS, pod, formats.subdomain, errors)
 
 
-def default_pod(pod: Object) -> None:
+def default_pod(pod: Pod) -> None:
     """Set the defaults of a pod, including those that templates lack, like `SetDefaults_Pod`."""
     spec = pod["spec"]
     if spec.get("terminationGracePeriodSeconds", 0) < 0:
         spec["terminationGracePeriodSeconds"] = 1
-    for container in _long_lived(spec):
+    for container in _regular_and_init_containers(spec):
         resources = container.get("resources", {})
         if limits := resources.get("limits"):
             resources["requests"] = {**limits, **resources.get("requests", {})}
@@ -53,23 +68,25 @@ def default_pod(pod: Object) -> None:
                 port.setdefault("hostPort", port["containerPort"])
     spec.setdefault("enableServiceLinks", True)
     default_pod_spec(spec)
-    _default_addresses(pod.get("status", {}))
+    _default_pod_ips(pod.get("status", {}))
 
 
-def prepare_pod_for_create(pod: Object) -> None:
+def prepare_pod_for_create(pod: Pod) -> None:
     """Set the initial status and the default tolerations, and resolve `matchLabelKeys`."""
     pod["status"] = {"phase": "Pending"}
-    tolerate_short_failures(pod["spec"])
+    add_default_tolerations(pod["spec"])
     _apply_label_keys(pod)
     if pod["spec"].get("schedulingGates"):
-        pod["status"]["conditions"] = [_gated(pod["metadata"]["creationTimestamp"])]
+        pod["status"]["conditions"] = [
+            _scheduling_gated_condition(pod["metadata"]["creationTimestamp"])
+        ]
     pod["status"]["qosClass"] = qos_class(pod["spec"])
 
 
-def validate_pod(pod: Object, errors: FieldErrors) -> None:
+def validate_pod(pod: Pod, errors: FieldErrors) -> None:
     """Validate the spec of a new or updated pod."""
     spec = pod["spec"]
-    check_pod_spec(spec, "spec", errors)
+    validate_pod_spec(spec, "spec", errors)
     grace_s = spec["terminationGracePeriodSeconds"]
     if grace_s < 0:
         errors.invalid("spec.terminationGracePeriodSeconds", grace_s, NOT_NEGATIVE)
@@ -81,7 +98,7 @@ def validate_pod(pod: Object, errors: FieldErrors) -> None:
                 errors.invalid(f"spec.{field}[{index}].image", image, detail)
 
 
-def validate_pod_create(pod: Object, errors: FieldErrors) -> None:
+def validate_pod_create(pod: Pod, errors: FieldErrors) -> None:
     """Validate a new pod, like `ValidatePodCreate`."""
     validate_pod(pod, errors)
     spec = pod["spec"]
@@ -94,33 +111,34 @@ def validate_pod_create(pod: Object, errors: FieldErrors) -> None:
         errors.forbidden("spec.nodeName", detail)
 
 
-def tolerate_short_failures(spec: Object) -> None:
-    """Leave pods on a node that fails for less than five minutes."""
+def add_default_tolerations(spec: PodSpec) -> None:
+    """Tolerate a not-ready or unreachable node for 300 seconds, like `DefaultTolerationSeconds`."""
     tolerations = spec.get("tolerations", [])
-    missing = [
+    missing: list[Toleration] = [
         {
             "key": taint,
             "operator": "Exists",
             "effect": "NoExecute",
-            "tolerationSeconds": _TOLERATED_S,
+            "tolerationSeconds": _DEFAULT_TOLERATION_S,
         }
         for taint in (TAINT_NOT_READY, TAINT_UNREACHABLE)
         if not any(
-            one.get("key", "") in ("", taint) and one.get("effect", "") in ("", "NoExecute")
-            for one in tolerations
+            toleration.get("key", "") in ("", taint)
+            and toleration.get("effect", "") in ("", "NoExecute")
+            for toleration in tolerations
         )
     ]
     if missing:
         spec["tolerations"] = [*tolerations, *missing]
 
 
-def _long_lived(spec: Object) -> Iterator[Object]:
+def _regular_and_init_containers(spec: PodSpec) -> Iterator[Container]:
     yield from spec["containers"] or ()
     yield from spec.get("initContainers", ())
 
 
-def _default_addresses(status: Object) -> None:
-    """Complete the first address and the list of all from each other."""
+def _default_pod_ips(status: PodStatus) -> None:
+    """Default `podIP` and `podIPs` from each other."""
     addresses = status.get("podIPs", [])
     if first := status.get("podIP"):
         if not addresses or addresses[0].get("ip") != first:
@@ -129,8 +147,8 @@ def _default_addresses(status: Object) -> None:
         status["podIP"] = addresses[0]["ip"]
 
 
-def _gated(now: str) -> dict[str, Any]:
-    """Return the condition of a pod that the scheduler has to ignore for now."""
+def _scheduling_gated_condition(now: str) -> PodCondition:
+    """Return the `PodScheduled` condition of a pod that has scheduling gates."""
     return {
         "type": "PodScheduled",
         "status": "False",
@@ -141,19 +159,97 @@ def _gated(now: str) -> dict[str, Any]:
     }
 
 
-def _apply_label_keys(pod: Object) -> None:
-    """Add the pod's own values of `matchLabelKeys` to the selectors."""
+def _apply_label_keys(pod: Pod) -> None:
+    """Merge `matchLabelKeys` and `mismatchLabelKeys` into the selectors, with the pod's values."""
     labels, spec = pod["metadata"].get("labels", {}), pod["spec"]
-    terms = list(spec.get("topologySpreadConstraints", ()))
+    terms: list[Mapping[str, Any]] = list(spec.get("topologySpreadConstraints", ()))
     for name in ("podAffinity", "podAntiAffinity"):
-        pods = spec.get("affinity", {}).get(name, {})
-        terms += pods.get(REQUIRED, ())
-        terms += (term["podAffinityTerm"] for term in pods.get(PREFERRED, ()))
+        pod_affinity = spec.get("affinity", {}).get(name, {})
+        terms += pod_affinity.get(REQUIRED, ())
+        terms += (term["podAffinityTerm"] for term in pod_affinity.get(PREFERRED, ()))
     for term in terms:
         if "labelSelector" not in term:
             continue
         for name, operator in (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")):
             for key in term.get(name, ()):
                 if key in labels:
-                    condition = {"key": key, "operator": operator, "values": [labels[key]]}
-                    term["labelSelector"].setdefault("matchExpressions", []).append(condition)
+                    requirement = {"key": key, "operator": operator, "values": [labels[key]]}
+                    term["labelSelector"].setdefault("matchExpressions", []).append(requirement)
+
+
+def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrors) -> None:
+    """Validate that an update changes only a pod's mutable fields, like `ValidatePodUpdate`."""
+    new, old = pod["spec"], old_pod["spec"]
+    for field in ("containers", "initContainers"):
+        if len(new.get(field) or ()) != len(old.get(field) or ()):
+            errors.forbidden(f"spec.{field}", "pod updates may not add or remove containers")
+            return
+    _validate_deadline_update(new, old, errors)
+    _validate_only_added_tolerations(new, old, errors)
+    gates = {gate["name"] for gate in old.get("schedulingGates", ())}
+    for index, gate in enumerate(new.get("schedulingGates", ())):
+        if gate["name"] not in gates:
+            detail = f"only deletion is allowed, but found new scheduling gate '{gate['name']}'"
+            errors.forbidden(f"spec.schedulingGates[{index}].name", detail)
+    is_gated = bool(gates)
+    if _immutable_fields(new, is_gated=is_gated) != _immutable_fields(old, is_gated=is_gated):
+        errors.forbidden("spec", _IMMUTABLE_SPEC)
+    elif is_gated:
+        _validate_only_added_node_selector(new, old, errors)
+
+
+def _immutable_fields(spec: PodSpec, *, is_gated: bool) -> Object:
+    """Return the immutable fields of a spec. A gated pod may change its node selection."""
+    fields: Object = {name: value for name, value in spec.items() if name not in _MUTABLE_FIELDS}
+    if is_gated:
+        fields.pop("nodeSelector", None)
+        affinity = fields.pop("affinity", {})
+        fields["affinity"] = {key: affinity[key] for key in affinity if key != "nodeAffinity"}
+    for field in ("containers", "initContainers"):
+        if field in fields:
+            fields[field] = [{**container, "image": ""} for container in fields[field]]
+    return fields
+
+
+def _validate_deadline_update(new: PodSpec, old: PodSpec, errors: FieldErrors) -> None:
+    name: Final = "activeDeadlineSeconds"
+    path = f"spec.{name}"
+    if name not in old:
+        return
+    if name not in new:
+        errors.invalid(path, None, "must not update from a positive integer to nil value")
+    elif new[name] > old[name]:
+        errors.invalid(path, new[name], "must be less than or equal to previous value")
+
+
+def _validate_only_added_tolerations(new: PodSpec, old: PodSpec, errors: FieldErrors) -> None:
+    def without_seconds(spec: Object) -> set[frozenset[tuple[str, object]]]:
+        return {
+            frozenset(field for field in toleration.items() if field[0] != "tolerationSeconds")
+            for toleration in spec.get("tolerations", ())
+        }
+
+    if not without_seconds(old) <= without_seconds(new):
+        detail = "existing toleration can not be modified except its tolerationSeconds"
+        errors.forbidden("spec.tolerations", detail)
+
+
+def _validate_only_added_node_selector(new: PodSpec, old: PodSpec, errors: FieldErrors) -> None:
+    """Validate that an update of a gated pod only adds entries to `nodeSelector`."""
+    selector = new.get("nodeSelector", {})
+    if any(selector.get(key) != value for key, value in old.get("nodeSelector", {}).items()):
+        detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
+        errors.invalid("spec.nodeSelector", selector, detail)
+
+
+def validate_ephemeral_containers_update(pod: Pod, old_pod: Pod, errors: FieldErrors) -> None:
+    """Validate that no existing ephemeral container is changed or removed."""
+    containers = {
+        container["name"]: container for container in pod["spec"].get("ephemeralContainers", ())
+    }
+    for container in old_pod["spec"].get("ephemeralContainers", ()):
+        name = container["name"]
+        if containers.get(name) != container:
+            change = "changed" if name in containers else "removed"
+            detail = f'existing ephemeral containers "{name}" may not be {change}\n'
+            errors.forbidden("spec.ephemeralContainers", detail)

@@ -1,4 +1,4 @@
-"""Probes and lifecycle hooks of containers, and the actions that both use."""
+"""Defaulting and validation of a container's probes and lifecycle hooks."""
 
 from __future__ import annotations
 
@@ -6,119 +6,142 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.validation.values import (
-    check_not_negative,
-    check_port,
-    check_port_reference,
+    validate_non_negative,
+    validate_port,
+    validate_port_number_or_name,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        EphemeralContainer,
+        ExecAction,
+        GRPCAction,
+        HTTPGetAction,
+        LifecycleHandler,
+        Probe,
+        SleepAction,
+        TCPSocketAction,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 PROBES: Final = ("livenessProbe", "readinessProbe", "startupProbe")
-HOOKS: Final = ("postStart", "preStop")
-_DEFAULTS: Final = {
-    "timeoutSeconds": 1,
-    "periodSeconds": 10,
-    "successThreshold": 1,
-    "failureThreshold": 3,
-}
+_HOOKS: Final = ("postStart", "preStop")
+_NUMERIC_FIELDS: Final = (
+    "initialDelaySeconds",
+    "timeoutSeconds",
+    "periodSeconds",
+    "successThreshold",
+    "failureThreshold",
+)
 _SCHEMES: Final = frozenset({"HTTP", "HTTPS"})
-_HEADER: Final = "[-A-Za-z0-9]+"
+_HEADER_NAME: Final = "[-A-Za-z0-9]+"
 
 
-def default_probes(container: Object) -> None:
-    """Set the defaults of a container's probes and hooks."""
+def default_probes(container: Container | EphemeralContainer) -> None:
+    """Set the defaults of a container's probes and lifecycle hooks."""
     for name in PROBES:
         if name in container:
             probe = container[name]
-            for field, value in _DEFAULTS.items():
-                probe.setdefault(field, value)
-            _default_http(probe)
+            probe.setdefault("timeoutSeconds", 1)
+            probe.setdefault("periodSeconds", 10)
+            probe.setdefault("successThreshold", 1)
+            probe.setdefault("failureThreshold", 3)
+            _default_http_get(probe)
             if "grpc" in probe:
                 probe["grpc"]["service"] = probe["grpc"].get("service") or ""
-    for name in HOOKS:
-        _default_http(container.get("lifecycle", {}).get(name, {}))
+    for hook in _HOOKS:
+        _default_http_get(container.get("lifecycle", {}).get(hook, {}))
 
 
-def _default_http(handler: Object) -> None:
+def _default_http_get(handler: Probe | LifecycleHandler) -> None:
     if "httpGet" in handler:
         handler["httpGet"].setdefault("path", "/")
         handler["httpGet"].setdefault("scheme", "HTTP")
 
 
-def check_probes(container: Object, grace_s: int | None, at: str, causes: FieldErrors) -> None:
-    """Check the hooks and probes of a container that runs as long as its pod."""
+def validate_probes(
+    container: Container | EphemeralContainer, grace_s: int | None, path: str, errors: FieldErrors
+) -> None:
+    """Validate the lifecycle hooks and probes of a regular or sidecar container."""
     hooks = container.get("lifecycle", {})
-    for name in HOOKS:
-        if name in hooks:
-            _check_handler(hooks[name], grace_s, f"{at}.lifecycle.{name}", causes)
+    for hook in _HOOKS:
+        if hook in hooks:
+            _validate_handler(hooks[hook], grace_s, f"{path}.lifecycle.{hook}", errors)
     for name in PROBES:
         if name in container:
-            _check_probe(container[name], name, f"{at}.{name}", causes)
+            _validate_probe(container[name], name, f"{path}.{name}", errors)
 
 
-def _check_probe(probe: Object, name: str, at: str, causes: FieldErrors) -> None:
-    _check_handler(probe, None, at, causes)
-    check_not_negative(probe, ("initialDelaySeconds", *_DEFAULTS), at, causes)
+def _validate_probe(probe: Probe, name: str, path: str, errors: FieldErrors) -> None:
+    _validate_handler(probe, None, path, errors)
+    validate_non_negative(probe, _NUMERIC_FIELDS, path, errors)
     grace_s = probe.get("terminationGracePeriodSeconds")
     if grace_s is not None:
-        field = f"{at}.terminationGracePeriodSeconds"
+        field_path = f"{path}.terminationGracePeriodSeconds"
         if grace_s <= 0:
-            causes.invalid(field, grace_s, "must be greater than 0")
+            errors.invalid(field_path, grace_s, "must be greater than 0")
         if name == "readinessProbe":
-            causes.invalid(field, grace_s, "must not be set for readinessProbes")
+            errors.invalid(field_path, grace_s, "must not be set for readinessProbes")
     if name != "readinessProbe" and probe["successThreshold"] != 1:
-        causes.invalid(f"{at}.successThreshold", probe["successThreshold"], "must be 1")
+        errors.invalid(f"{path}.successThreshold", probe["successThreshold"], "must be 1")
 
 
-def _check_handler(handler: Object, grace_s: int | None, at: str, causes: FieldErrors) -> None:
-    """Check that there is one action, and that."""
-    found = [name for name in _ACTIONS if name in handler]
-    if not found:
-        causes.required(at, "must specify a handler type")
+def _validate_handler(
+    handler: Mapping[str, object], grace_s: int | None, path: str, errors: FieldErrors
+) -> None:
+    """Validate that a probe or hook has exactly one action, and validate that action."""
+    actions = [name for name in _ACTION_VALIDATORS if name in handler]
+    if not actions:
+        errors.required(path, "must specify a handler type")
         return
-    for name in found[1:]:
-        causes.forbidden(f"{at}.{name}", "may not specify more than 1 handler type")
-    _ACTIONS[found[0]](handler[found[0]], grace_s, f"{at}.{found[0]}", causes)
+    for name in actions[1:]:
+        errors.forbidden(f"{path}.{name}", "may not specify more than 1 handler type")
+    _ACTION_VALIDATORS[actions[0]](handler[actions[0]], grace_s, f"{path}.{actions[0]}", errors)
 
 
-def _check_exec(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
+def _validate_exec(action: ExecAction, _: int | None, path: str, errors: FieldErrors) -> None:
     if not action.get("command"):
-        causes.required(f"{at}.command")
+        errors.required(f"{path}.command")
 
 
-def _check_http(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
-    check_port_reference(action["port"], f"{at}.port", causes)
+def _validate_http_get(
+    action: HTTPGetAction, _: int | None, path: str, errors: FieldErrors
+) -> None:
+    validate_port_number_or_name(action["port"], f"{path}.port", errors)
     if action["scheme"] not in _SCHEMES:
-        causes.unsupported(f"{at}.scheme", action["scheme"], _SCHEMES)
+        errors.unsupported(f"{path}.scheme", action["scheme"], _SCHEMES)
     for header in action.get("httpHeaders", ()):
-        if not re.fullmatch(_HEADER, header["name"]):
-            text = "a valid HTTP header must consist of alphanumeric characters or '-'"
-            example = f"(e.g. 'X-Header-Name', regex used for validation is '{_HEADER}')"
-            causes.invalid(f"{at}.httpHeaders", header["name"], f"{text} {example}")
+        if not re.fullmatch(_HEADER_NAME, header["name"]):
+            detail = "a valid HTTP header must consist of alphanumeric characters or '-'"
+            example = f"(e.g. 'X-Header-Name', regex used for validation is '{_HEADER_NAME}')"
+            errors.invalid(f"{path}.httpHeaders", header["name"], f"{detail} {example}")
 
 
-def _check_tcp(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
-    check_port_reference(action["port"], f"{at}.port", causes)
+def _validate_tcp_socket(
+    action: TCPSocketAction, _: int | None, path: str, errors: FieldErrors
+) -> None:
+    validate_port_number_or_name(action["port"], f"{path}.port", errors)
 
 
-def _check_grpc(action: Object, _: int | None, at: str, causes: FieldErrors) -> None:
-    check_port(action["port"], f"{at}.port", causes)
+def _validate_grpc(action: GRPCAction, _: int | None, path: str, errors: FieldErrors) -> None:
+    validate_port(action["port"], f"{path}.port", errors)
 
 
-def _check_sleep(action: Object, grace_s: int | None, at: str, causes: FieldErrors) -> None:
+def _validate_sleep(
+    action: SleepAction, grace_s: int | None, path: str, errors: FieldErrors
+) -> None:
     if grace_s is not None and not 0 <= action["seconds"] <= grace_s:
-        text = f"must be non-negative and less than terminationGracePeriodSeconds ({grace_s})"
-        causes.invalid(at, action["seconds"], text)
+        detail = f"must be non-negative and less than terminationGracePeriodSeconds ({grace_s})"
+        errors.invalid(path, action["seconds"], detail)
 
 
-_ACTIONS: Final[dict[str, Callable[[dict[str, Any], int | None, str, FieldErrors], None]]] = {
-    "exec": _check_exec,
-    "httpGet": _check_http,
-    "tcpSocket": _check_tcp,
-    "grpc": _check_grpc,
-    "sleep": _check_sleep,
+_ACTION_VALIDATORS: Final[dict[str, Callable[[Any, int | None, str, FieldErrors], None]]] = {
+    "exec": _validate_exec,
+    "httpGet": _validate_http_get,
+    "tcpSocket": _validate_tcp_socket,
+    "grpc": _validate_grpc,
+    "sleep": _validate_sleep,
 }

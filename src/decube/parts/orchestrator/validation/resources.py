@@ -1,4 +1,4 @@
-"""Amounts of resources, such as `cpu` and `memory`, that objects request or limit."""
+"""Defaulting and validation of resource names, quantities, requests and limits."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from decube.parts.orchestrator.validation import formats
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from decube.parts.orchestrator.model.api import ResourceRequirements
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_MILLI: Final = 10**6
-_HUGE_PAGES: Final = "hugepages-"
-_COMPUTE: Final = frozenset({"cpu", "memory"})
-_OF_CONTAINERS: Final = frozenset({"cpu", "memory", "ephemeral-storage"})
-COUNTED: Final = frozenset(
+_NANO_PER_MILLI: Final = 10**6
+_HUGE_PAGES_PREFIX: Final = "hugepages-"
+_CPU_AND_MEMORY: Final = frozenset({"cpu", "memory"})
+_CONTAINER_RESOURCES: Final = frozenset({"cpu", "memory", "ephemeral-storage"})
+_OBJECT_COUNT_RESOURCES: Final = frozenset(
     {
         "pods",
         "resourcequotas",
@@ -31,123 +31,126 @@ COUNTED: Final = frozenset(
         "services.loadbalancers",
     }
 )
-"""The resources that are numbers of objects."""
-OF_QUOTAS: Final = (
-    COUNTED
-    | _OF_CONTAINERS
-    | {f"{kind}.{name}" for kind in ("requests", "limits") for name in _OF_CONTAINERS}
+QUOTA_RESOURCES: Final = (
+    _OBJECT_COUNT_RESOURCES
+    | _CONTAINER_RESOURCES
+    | {f"{kind}.{name}" for kind in ("requests", "limits") for name in _CONTAINER_RESOURCES}
     | {"requests.storage"}
 )
-STANDARD: Final = OF_QUOTAS | {"storage"}
+_STANDARD_RESOURCES: Final = QUOTA_RESOURCES | {"storage"}
 
 
-def round_amounts(amounts: dict[str, str] | None) -> None:
-    """Round amounts up to thousandths, which is the smallest part that is ever counted."""
-    for name, text in (amounts or {}).items():
-        found = parse_quantity(text)
-        if found.nano % _MILLI and amounts:
-            amounts[name] = str(Quantity(-(-found.nano // _MILLI) * _MILLI, found.family))
+def round_quantities(quantities: dict[str, str] | None) -> None:
+    """Round quantities up to thousandths, like `SetDefaults_ResourceList`."""
+    for name, value in (quantities or {}).items():
+        quantity = parse_quantity(value)
+        if quantity.nano % _NANO_PER_MILLI and quantities:
+            quantities[name] = str(
+                Quantity(-(-quantity.nano // _NANO_PER_MILLI) * _NANO_PER_MILLI, quantity.family)
+            )
 
 
-def is_native(name: str) -> bool:
-    """Return whether Kubernetes defines a resource, not a vendor."""
+def is_native_resource(name: str) -> bool:
+    """Return whether Kubernetes itself defines a resource, like `IsNativeResource`."""
     return "/" not in name or "kubernetes.io/" in name
 
 
 def _is_extended(name: str) -> bool:
     return (
-        not is_native(name)
+        not is_native_resource(name)
         and not name.startswith("requests.")
         and not formats.qualified_name(f"requests.{name}")
     )
 
 
-def _is_divisible(name: str) -> bool:
-    """Return whether containers can get less than they may use at most."""
-    return is_native(name) and not name.startswith(_HUGE_PAGES)
+def _is_overcommit_allowed(name: str) -> bool:
+    """Return whether a request may be lower than its limit, like `IsOvercommitAllowed`."""
+    return is_native_resource(name) and not name.startswith(_HUGE_PAGES_PREFIX)
 
 
-def check_resource_name(name: str, field: str, causes: FieldErrors) -> bool:
-    """Check the name of a resource of any kind; return whether it is valid."""
-    if fault := formats.qualified_name(name):
-        causes.invalid(field, name, fault)
+def validate_resource_name(name: str, path: str, errors: FieldErrors) -> bool:
+    """Validate that a resource name is standard or fully qualified; return whether it is."""
+    if problem := formats.qualified_name(name):
+        errors.invalid(path, name, problem)
     elif (
         "/" not in name
-        and name not in STANDARD
-        and not name.removeprefix("requests.").startswith(_HUGE_PAGES)
+        and name not in _STANDARD_RESOURCES
+        and not name.removeprefix("requests.").startswith(_HUGE_PAGES_PREFIX)
     ):
-        causes.invalid(field, name, "must be a standard resource type or fully qualified")
+        errors.invalid(path, name, "must be a standard resource type or fully qualified")
     else:
         return True
     return False
 
 
-def check_pod_resource(name: str, field: str, causes: FieldErrors) -> None:
-    """Check the name of a resource that a pod can have as a whole."""
-    is_valid = check_resource_name(name, field, causes)
-    if is_valid and name not in _COMPUTE and not name.startswith(_HUGE_PAGES):
-        causes.unsupported(field, name, (*sorted(_COMPUTE)[:1], _HUGE_PAGES, "memory"))
+def validate_pod_resource_name(name: str, path: str, errors: FieldErrors) -> None:
+    """Validate a resource name in the pod-level `spec.resources`."""
+    is_valid = validate_resource_name(name, path, errors)
+    if is_valid and name not in _CPU_AND_MEMORY and not name.startswith(_HUGE_PAGES_PREFIX):
+        errors.unsupported(path, name, ("cpu", _HUGE_PAGES_PREFIX, "memory"))
 
 
-def check_container_resource(name: str, field: str, causes: FieldErrors) -> None:
-    """Check the name of a resource that a container can have."""
-    check_resource_name(name, field, causes)
+def validate_container_resource_name(name: str, path: str, errors: FieldErrors) -> None:
+    """Validate a resource name in a container's requests or limits."""
+    validate_resource_name(name, path, errors)
     if "/" not in name:
-        if name not in _OF_CONTAINERS and not name.startswith(_HUGE_PAGES):
-            causes.invalid(field, name, "must be a standard resource for containers")
-    elif not is_native(name) and not _is_extended(name):
-        causes.invalid(field, name, "doesn't follow extended resource name standard")
+        if name not in _CONTAINER_RESOURCES and not name.startswith(_HUGE_PAGES_PREFIX):
+            errors.invalid(path, name, "must be a standard resource for containers")
+    elif not is_native_resource(name) and not _is_extended(name):
+        errors.invalid(path, name, "doesn't follow extended resource name standard")
 
 
-def check_amount(name: str, text: str, field: str, causes: FieldErrors) -> None:
-    """Check an amount of a resource."""
-    found = parse_quantity(text)
-    if found.nano < 0:
-        causes.invalid(field, text, NOT_NEGATIVE)
-    if found.milli % 1000 and (name in COUNTED or _is_extended(name)):
-        causes.invalid(field, text, "must be an integer")
+def validate_quantity(name: str, value: str, path: str, errors: FieldErrors) -> None:
+    """Validate that a quantity is not negative, and is an integer for countable resources."""
+    quantity = parse_quantity(value)
+    if quantity.nano < 0:
+        errors.invalid(path, value, NOT_NEGATIVE)
+    if quantity.milli % 1000 and (name in _OBJECT_COUNT_RESOURCES or _is_extended(name)):
+        errors.invalid(path, value, "must be an integer")
 
 
-def check_requirements(
-    resources: Object,
-    at: str,
-    causes: FieldErrors,
-    validate_name: Callable[[str, str, FieldErrors], object] = check_container_resource,
+def validate_resource_requirements(
+    resources: ResourceRequirements,
+    path: str,
+    errors: FieldErrors,
+    validate_name: Callable[[str, str, FieldErrors], object] = validate_container_resource_name,
 ) -> None:
-    """Check the requests and limits of a container."""
+    """Validate the requests and limits of a container or pod."""
     limits, requests = resources.get("limits", {}), resources.get("requests", {})
-    for title, amounts in (("limits", limits), ("requests", requests)):
-        for name, text in amounts.items():
-            field = f"{at}.{title}[{name}]"
-            validate_name(name, field, causes)
-            check_amount(name, text, field, causes)
-            if name.startswith(_HUGE_PAGES):
-                _check_huge_pages(name, text, field, causes)
-    for name, text in requests.items():
-        _check_request(name, text, limits.get(name), at, causes)
+    for section, quantities in (("limits", limits), ("requests", requests)):
+        for name, quantity in quantities.items():
+            field_path = f"{path}.{section}[{name}]"
+            validate_name(name, field_path, errors)
+            validate_quantity(name, quantity, field_path, errors)
+            if name.startswith(_HUGE_PAGES_PREFIX):
+                _validate_huge_pages(name, quantity, field_path, errors)
+    for name, quantity in requests.items():
+        _validate_request(name, quantity, limits.get(name), path, errors)
     names = limits.keys() | requests.keys()
-    if any(name.startswith(_HUGE_PAGES) for name in names) and not names & _COMPUTE:
-        causes.forbidden(at, "HugePages require cpu or memory")
+    if any(name.startswith(_HUGE_PAGES_PREFIX) for name in names) and not names & _CPU_AND_MEMORY:
+        errors.forbidden(path, "HugePages require cpu or memory")
 
 
-def _check_request(name: str, text: str, limit: str | None, at: str, causes: FieldErrors) -> None:
-    """Compare a request with its limit."""
+def _validate_request(
+    name: str, request: str, limit: str | None, path: str, errors: FieldErrors
+) -> None:
+    """Validate a request against its limit."""
     if limit is None:
-        if not _is_divisible(name):
-            causes.required(f"{at}.limits", "Limit must be set for non overcommitable resources")
+        if not _is_overcommit_allowed(name):
+            errors.required(f"{path}.limits", "Limit must be set for non overcommitable resources")
         return
-    request_nano, limit_nano = parse_quantity(text).nano, parse_quantity(limit).nano
-    if request_nano != limit_nano and not _is_divisible(name):
-        causes.invalid(f"{at}.requests", text, f"must be equal to {name} limit of {limit}")
+    request_nano, limit_nano = parse_quantity(request).nano, parse_quantity(limit).nano
+    if request_nano != limit_nano and not _is_overcommit_allowed(name):
+        errors.invalid(f"{path}.requests", request, f"must be equal to {name} limit of {limit}")
     elif request_nano > limit_nano:
-        fault = f"must be less than or equal to {name} limit of {limit}"
-        causes.invalid(f"{at}.requests", text, fault)
+        detail = f"must be less than or equal to {name} limit of {limit}"
+        errors.invalid(f"{path}.requests", request, detail)
 
 
-def _check_huge_pages(name: str, text: str, field: str, causes: FieldErrors) -> None:
+def _validate_huge_pages(name: str, quantity: str, path: str, errors: FieldErrors) -> None:
     try:
-        size = parse_quantity(name.removeprefix(_HUGE_PAGES)).value
+        size = parse_quantity(name.removeprefix(_HUGE_PAGES_PREFIX)).value
     except ValueError:
         size = 0
-    if size <= 0 or parse_quantity(text).value % size:
-        causes.invalid(field, text, f"{text} is not positive integer multiple of {name}")
+    if size <= 0 or parse_quantity(quantity).value % size:
+        errors.invalid(path, quantity, f"{quantity} is not positive integer multiple of {name}")

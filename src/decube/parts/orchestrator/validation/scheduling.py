@@ -1,148 +1,207 @@
-"""Where pods can and should run: near which nodes and pods, and how they spread."""
+"""Validation of a pod's scheduling constraints: affinity, topology spread and tolerations."""
 
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.selectors import check_requirement, check_selector
-from decube.parts.orchestrator.validation.values import check_form
+from decube.parts.orchestrator.validation.metadata import (
+    validate_label_selector,
+    validate_selector_requirement,
+)
+from decube.parts.orchestrator.validation.values import validate_format
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.parts.orchestrator.model.api import (
+        Affinity,
+        NodeSelector,
+        NodeSelectorRequirement,
+        NodeSelectorTerm,
+        PodAffinityTerm,
+        Toleration,
+        TopologySpreadConstraint,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED: Final = "preferredDuringSchedulingIgnoredDuringExecution"
 _WEIGHT_MAX: Final = 100
-_ACTIONS: Final = frozenset({"DoNotSchedule", "ScheduleAnyway"})
-_POLICIES: Final = frozenset({"Honor", "Ignore"})
+_UNSATISFIABLE_ACTIONS: Final = frozenset({"DoNotSchedule", "ScheduleAnyway"})
+_NODE_INCLUSION_POLICIES: Final = frozenset({"Honor", "Ignore"})
 _POSITIVE: Final = "must be greater than zero"
+TAINT_EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+_TOLERATION_OPERATORS: Final = ("Equal", "Exists")
 
 
-def check_affinity(affinity: Object, at: str, causes: FieldErrors) -> None:
-    """Check the affinity of a pod."""
-    if nodes := affinity.get("nodeAffinity"):
-        field = f"{at}.nodeAffinity"
-        if REQUIRED in nodes:
-            check_node_selector(nodes[REQUIRED], f"{field}.{REQUIRED}", causes)
-        for number, term in enumerate(nodes.get(PREFERRED, ())):
-            place = f"{field}.{PREFERRED}[{number}]"
-            _check_weight(term["weight"], place, causes)
-            _check_node_term(
-                term["preference"], f"{place}.preference", causes, has_free_values=True
+def validate_affinity(affinity: Affinity, path: str, errors: FieldErrors) -> None:
+    """Validate a pod's node affinity, pod affinity and pod anti-affinity."""
+    if node_affinity := affinity.get("nodeAffinity"):
+        affinity_path = f"{path}.nodeAffinity"
+        if REQUIRED in node_affinity:
+            validate_node_selector(node_affinity[REQUIRED], f"{affinity_path}.{REQUIRED}", errors)
+        for index, preferred in enumerate(node_affinity.get(PREFERRED, ())):
+            term_path = f"{affinity_path}.{PREFERRED}[{index}]"
+            _validate_weight(preferred["weight"], term_path, errors)
+            _validate_node_selector_term(
+                preferred["preference"], f"{term_path}.preference", errors, allow_any_value=True
             )
     for name in ("podAffinity", "podAntiAffinity"):
-        pods, field = affinity.get(name, {}), f"{at}.{name}"
-        for number, term in enumerate(pods.get(REQUIRED, ())):
-            _check_pod_term(term, f"{field}.{REQUIRED}[{number}]", causes)
-        for number, term in enumerate(pods.get(PREFERRED, ())):
-            place = f"{field}.{PREFERRED}[{number}]"
-            _check_weight(term["weight"], place, causes)
-            _check_pod_term(term["podAffinityTerm"], f"{place}.podAffinityTerm", causes)
+        pod_affinity, affinity_path = affinity.get(name, {}), f"{path}.{name}"
+        for index, term in enumerate(pod_affinity.get(REQUIRED, ())):
+            _validate_pod_affinity_term(term, f"{affinity_path}.{REQUIRED}[{index}]", errors)
+        for index, weighted in enumerate(pod_affinity.get(PREFERRED, ())):
+            term_path = f"{affinity_path}.{PREFERRED}[{index}]"
+            _validate_weight(weighted["weight"], term_path, errors)
+            _validate_pod_affinity_term(
+                weighted["podAffinityTerm"], f"{term_path}.podAffinityTerm", errors
+            )
 
 
-def check_node_selector(selector: Object, at: str, causes: FieldErrors) -> None:
-    """Check which nodes are possible."""
+def validate_node_selector(selector: NodeSelector, path: str, errors: FieldErrors) -> None:
+    """Validate the terms of a required node affinity, like `ValidateNodeSelector`."""
     if not selector["nodeSelectorTerms"]:
-        text = "must have at least one node selector term"
-        causes.required(f"{at}.nodeSelectorTerms", text)
-    for number, term in enumerate(selector["nodeSelectorTerms"] or ()):
-        _check_node_term(term, f"{at}.nodeSelectorTerms[{number}]", causes)
+        detail = "must have at least one node selector term"
+        errors.required(f"{path}.nodeSelectorTerms", detail)
+    for index, term in enumerate(selector["nodeSelectorTerms"] or ()):
+        _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{index}]", errors)
 
 
-def _check_weight(weight: int, at: str, causes: FieldErrors) -> None:
+def _validate_weight(weight: int, path: str, errors: FieldErrors) -> None:
     if not 0 < weight <= _WEIGHT_MAX:
-        causes.invalid(f"{at}.weight", weight, f"must be in the range 1-{_WEIGHT_MAX}")
+        errors.invalid(f"{path}.weight", weight, f"must be in the range 1-{_WEIGHT_MAX}")
 
 
-def _check_node_term(
-    term: Object, at: str, causes: FieldErrors, *, has_free_values: bool = False
+def _validate_node_selector_term(
+    term: NodeSelectorTerm, path: str, errors: FieldErrors, *, allow_any_value: bool = False
 ) -> None:
-    for number, requirement in enumerate(term.get("matchExpressions", ())):
-        field = f"{at}.matchExpressions[{number}]"
-        check_requirement(
-            requirement, field, causes, is_of_nodes=True, has_free_values=has_free_values
+    for index, requirement in enumerate(term.get("matchExpressions", ())):
+        field_path = f"{path}.matchExpressions[{index}]"
+        validate_selector_requirement(
+            requirement, field_path, errors, is_node_selector=True, allow_any_value=allow_any_value
         )
-    for number, requirement in enumerate(term.get("matchFields", ())):
-        _check_node_field(requirement, f"{at}.matchFields[{number}]", causes)
+    for index, requirement in enumerate(term.get("matchFields", ())):
+        _validate_node_field_requirement(requirement, f"{path}.matchFields[{index}]", errors)
 
 
-def _check_node_field(requirement: Object, at: str, causes: FieldErrors) -> None:
+def _validate_node_field_requirement(
+    requirement: NodeSelectorRequirement, path: str, errors: FieldErrors
+) -> None:
     values = requirement.get("values", ())
     if requirement["operator"] not in ("In", "NotIn"):
-        text = "not a valid selector operator"
-        causes.invalid(f"{at}.operator", requirement["operator"], text)
+        detail = "not a valid selector operator"
+        errors.invalid(f"{path}.operator", requirement["operator"], detail)
     elif len(values) != 1:
-        text = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
-        causes.required(f"{at}.values", text)
+        detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
+        errors.required(f"{path}.values", detail)
     if requirement["key"] != "metadata.name":
-        causes.invalid(f"{at}.key", requirement["key"], "not a valid field selector key")
+        errors.invalid(f"{path}.key", requirement["key"], "not a valid field selector key")
         return
-    for number, value in enumerate(values):
-        check_form(value, formats.subdomain, f"{at}.values[{number}]", causes)
+    for index, value in enumerate(values):
+        validate_format(value, formats.subdomain, f"{path}.values[{index}]", errors)
 
 
-def _check_pod_term(term: Object, at: str, causes: FieldErrors) -> None:
+def _validate_pod_affinity_term(term: PodAffinityTerm, path: str, errors: FieldErrors) -> None:
     for name in ("labelSelector", "namespaceSelector"):
-        check_selector(term.get(name), f"{at}.{name}", causes)
-    for name in term.get("namespaces", ()):
-        check_form(name, formats.dns_label, f"{at}.namespace", causes)
+        validate_label_selector(term.get(name), f"{path}.{name}", errors)
+    for namespace in term.get("namespaces", ()):
+        validate_format(namespace, formats.dns_label, f"{path}.namespace", errors)
     for name in ("matchLabelKeys", "mismatchLabelKeys"):
-        _check_label_keys(term, name, at, causes)
+        _validate_label_keys(term, name, path, errors)
     if not term["topologyKey"]:
-        causes.required(f"{at}.topologyKey", "can not be empty")
-    check_form(term["topologyKey"], formats.qualified_name, f"{at}.topologyKey", causes)
+        errors.required(f"{path}.topologyKey", "can not be empty")
+    validate_format(term["topologyKey"], formats.qualified_name, f"{path}.topologyKey", errors)
 
 
-def _check_label_keys(term: Object, name: str, at: str, causes: FieldErrors) -> None:
-    """Check keys whose values come from the labels of the pod itself."""
-    keys = term.get(name, ())
+def _validate_label_keys(
+    term: Mapping[str, Any], keys_field: str, path: str, errors: FieldErrors
+) -> None:
+    """Validate `matchLabelKeys` or `mismatchLabelKeys` of an affinity term or spread constraint."""
+    keys = term.get(keys_field, ())
     if keys and "labelSelector" not in term:
-        causes.forbidden(f"{at}.{name}", "must not be specified when labelSelector is not set")
+        errors.forbidden(
+            f"{path}.{keys_field}", "must not be specified when labelSelector is not set"
+        )
         return
     selector = term.get("labelSelector", {})
-    selected = Counter(condition["key"] for condition in selector.get("matchExpressions", ()))
+    selected = Counter(requirement["key"] for requirement in selector.get("matchExpressions", ()))
     selected.update(selector.get("matchLabels", {}).keys())
-    for number, key in enumerate(keys):
-        check_form(key, formats.qualified_name, f"{at}.{name}[{number}]", causes)
-        # The pod's own value was added once.
-        if name == "matchLabelKeys" and selected[key] > 1:
-            text = "exists in both matchLabelKeys and labelSelector"
-            causes.invalid(f"{at}[{number}]", key, text)
+    for index, key in enumerate(keys):
+        validate_format(key, formats.qualified_name, f"{path}.{keys_field}[{index}]", errors)
+        # `prepare_pod_for_create` has added the key to the selector once.
+        if keys_field == "matchLabelKeys" and selected[key] > 1:
+            detail = "exists in both matchLabelKeys and labelSelector"
+            errors.invalid(f"{path}[{index}]", key, detail)
 
 
-def check_spread(constraints: list[Object], at: str, causes: FieldErrors) -> None:
-    """Check how pods spread over zones or nodes."""
+def validate_topology_spread_constraints(
+    constraints: list[TopologySpreadConstraint], path: str, errors: FieldErrors
+) -> None:
+    """Validate a pod's `topologySpreadConstraints`."""
     seen: dict[tuple[str, str], str] = {}
-    for number, constraint in enumerate(constraints):
-        field, action = f"{at}[{number}]", constraint["whenUnsatisfiable"]
+    for index, constraint in enumerate(constraints):
+        field_path, action = f"{path}[{index}]", constraint["whenUnsatisfiable"]
         if constraint["maxSkew"] <= 0:
-            causes.invalid(f"{field}.maxSkew", constraint["maxSkew"], _POSITIVE)
+            errors.invalid(f"{field_path}.maxSkew", constraint["maxSkew"], _POSITIVE)
         if not constraint["topologyKey"]:
-            causes.required(f"{field}.topologyKey", "can not be empty")
-        if action not in _ACTIONS:
-            causes.unsupported(f"{field}.whenUnsatisfiable", action, _ACTIONS)
+            errors.required(f"{field_path}.topologyKey", "can not be empty")
+        if action not in _UNSATISFIABLE_ACTIONS:
+            errors.unsupported(f"{field_path}.whenUnsatisfiable", action, _UNSATISFIABLE_ACTIONS)
         pair = constraint["topologyKey"], action
         if pair in seen:
-            place = f"{seen[pair]}.{{topologyKey, whenUnsatisfiable}}"
-            causes.duplicate(place, f"{{{pair[0]}, {pair[1]}}}")
-        seen[pair] = field
-        _check_domains(constraint, field, causes)
+            first_path = f"{seen[pair]}.{{topologyKey, whenUnsatisfiable}}"
+            errors.duplicate(first_path, f"{{{pair[0]}, {pair[1]}}}")
+        seen[pair] = field_path
+        _validate_min_domains(constraint, field_path, errors)
         for name in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
-            if constraint.get(name, "Honor") not in _POLICIES:
-                causes.unsupported(f"{field}.{name}", constraint[name], _POLICIES)
-        _check_label_keys(constraint, "matchLabelKeys", field, causes)
-        check_selector(constraint.get("labelSelector"), f"{field}.labelSelector", causes)
+            if constraint.get(name, "Honor") not in _NODE_INCLUSION_POLICIES:
+                errors.unsupported(
+                    f"{field_path}.{name}", constraint[name], _NODE_INCLUSION_POLICIES
+                )
+        _validate_label_keys(constraint, "matchLabelKeys", field_path, errors)
+        validate_label_selector(
+            constraint.get("labelSelector"), f"{field_path}.labelSelector", errors
+        )
 
 
-def _check_domains(constraint: Object, at: str, causes: FieldErrors) -> None:
-    number, action = constraint.get("minDomains"), constraint["whenUnsatisfiable"]
-    if number is None:
+def _validate_min_domains(
+    constraint: TopologySpreadConstraint, path: str, errors: FieldErrors
+) -> None:
+    min_domains, action = constraint.get("minDomains"), constraint["whenUnsatisfiable"]
+    if min_domains is None:
         return
-    if number <= 0:
-        causes.invalid(f"{at}.minDomains", number, _POSITIVE)
+    if min_domains <= 0:
+        errors.invalid(f"{path}.minDomains", min_domains, _POSITIVE)
     if action != "DoNotSchedule":
-        text = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}"
-        causes.invalid(f"{at}.minDomains", number, text)
+        detail = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}"
+        errors.invalid(f"{path}.minDomains", min_domains, detail)
+
+
+def validate_tolerations(tolerations: list[Toleration], path: str, errors: FieldErrors) -> None:
+    """Validate the tolerations of a pod, like `ValidateTolerations`."""
+    for index, toleration in enumerate(tolerations):
+        field_path, operator = f"{path}[{index}]", toleration.get("operator", "")
+        key, value = toleration.get("key"), toleration.get("value", "")
+        if key:
+            validate_format(key, formats.qualified_name, f"{field_path}.key", errors)
+        elif operator != "Exists":
+            detail = (
+                "operator must be Exists when `key` is empty, which means "
+                '"match all values and all keys"'
+            )
+            errors.invalid(f"{field_path}.operator", operator, detail)
+        effect = toleration.get("effect", "")
+        if "tolerationSeconds" in toleration and effect != "NoExecute":
+            detail = "effect must be 'NoExecute' when `tolerationSeconds` is set"
+            errors.invalid(f"{field_path}.effect", effect, detail)
+        if operator in ("", "Equal"):
+            validate_format(value, formats.label_value, f"{field_path}.operator", errors)
+        elif operator not in _TOLERATION_OPERATORS:
+            errors.unsupported(f"{field_path}.operator", operator, _TOLERATION_OPERATORS)
+        elif value:
+            detail = "value must be empty when `operator` is 'Exists'"
+            errors.invalid(f"{field_path}.operator", value, detail)
+        if effect and effect not in TAINT_EFFECTS:
+            errors.unsupported(f"{field_path}.effect", effect, TAINT_EFFECTS)

@@ -1,24 +1,26 @@
-"""The security contexts of pods and containers."""
+"""Validation of the `securityContext` of pods and containers."""
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.validation.values import (
-    check_choice,
-    check_id,
-    check_ids,
-    check_relative_path,
+    validate_enum,
+    validate_relative_path,
+    validate_unix_id,
+    validate_unix_ids,
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
+    from collections.abc import Mapping
 
-_PROFILES: Final = ("Localhost", "RuntimeDefault", "Unconfined")
+    from decube.parts.orchestrator.model.api import PodSecurityContext, PodSpec, SecurityContext
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+
+_PROFILE_TYPES: Final = ("Localhost", "RuntimeDefault", "Unconfined")
 _PROC_MOUNTS: Final = ("Default", "Unmasked")
-_CHOICES: Final = {
+_POD_POLICIES: Final = {
     "fsGroupChangePolicy": frozenset({"Always", "OnRootMismatch"}),
     "supplementalGroupsPolicy": frozenset({"Merge", "Strict"}),
     "seLinuxChangePolicy": frozenset({"MountOption", "Recursive"}),
@@ -29,85 +31,92 @@ _NETWORK_SYSCTLS: Final = ("net.", "net/")
 _IPC_SYSCTLS: Final = re.compile(r"(kernel[./](shm|msg|sem)|fs[./]mqueue[./]).*")
 
 
-def check_pod_security(spec: Object, at: str, causes: FieldErrors) -> None:
-    """Check the security context of a pod."""
-    context, field = spec.get("securityContext", {}), f"{at}.securityContext"
-    check_ids(context, ("fsGroup", "runAsUser", "runAsGroup"), field, causes)
-    for number, group in enumerate(context.get("supplementalGroups", ())):
-        check_id(group, f"{field}.supplementalGroups[{number}]", causes)
-    _check_sysctls(context, spec, f"{field}.sysctls", causes)
-    for name, choices in _CHOICES.items():
-        if name in context and context[name] not in choices:
-            causes.unsupported(f"{field}.{name}", context[name], choices)
-    _check_profiles(context, field, causes)
+def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrors) -> None:
+    """Validate a pod's `securityContext`, and its use of host namespaces."""
+    context, context_path = spec.get("securityContext", {}), f"{path}.securityContext"
+    validate_unix_ids(context, ("fsGroup", "runAsUser", "runAsGroup"), context_path, errors)
+    for index, group in enumerate(context.get("supplementalGroups", ())):
+        validate_unix_id(group, f"{context_path}.supplementalGroups[{index}]", errors)
+    _validate_sysctls(context, spec, f"{context_path}.sysctls", errors)
+    for name, allowed in _POD_POLICIES.items():
+        if name in context and context.get(name) not in allowed:
+            errors.unsupported(f"{context_path}.{name}", context.get(name), allowed)
+    _validate_profiles(context, context_path, errors)
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
-        text = "ShareProcessNamespace and HostPID cannot both be enabled"
-        causes.invalid(f"{at}.shareProcessNamespace", value=True, detail=text)
+        detail = "ShareProcessNamespace and HostPID cannot both be enabled"
+        errors.invalid(f"{path}.shareProcessNamespace", value=True, detail=detail)
     if spec.get("hostUsers") is False:
-        for name, title in (
+        for name, reported_name in (
             ("hostNetwork", "hostNetwork"),
             ("hostPID", "HostPID"),
             ("hostIPC", "HostIPC"),
         ):
             if spec.get(name):
-                causes.forbidden(f"{at}.{title}", "when `hostUsers` is false")
+                errors.forbidden(f"{path}.{reported_name}", "when `hostUsers` is false")
 
 
-def check_container_security(
-    context: Object, field: str, causes: FieldErrors, *, has_host_users: bool
+def validate_container_security_context(
+    context: SecurityContext, path: str, errors: FieldErrors, *, has_host_users: bool
 ) -> None:
-    """Check the security context of a container."""
-    check_ids(context, ("runAsUser", "runAsGroup"), field, causes)
-    mount = context.get("procMount", "Default")
-    if mount not in _PROC_MOUNTS:
-        causes.unsupported(f"{field}.procMount", mount, _PROC_MOUNTS)
-    elif has_host_users and mount == "Unmasked":
-        text = "`hostUsers` must be false to use `Unmasked`"
-        causes.invalid(f"{field}.procMount", mount, text)
+    """Validate a container's `securityContext`, like `ValidateSecurityContext`."""
+    validate_unix_ids(context, ("runAsUser", "runAsGroup"), path, errors)
+    proc_mount = context.get("procMount", "Default")
+    if proc_mount not in _PROC_MOUNTS:
+        errors.unsupported(f"{path}.procMount", proc_mount, _PROC_MOUNTS)
+    elif has_host_users and proc_mount == "Unmasked":
+        detail = "`hostUsers` must be false to use `Unmasked`"
+        errors.invalid(f"{path}.procMount", proc_mount, detail)
     if context.get("allowPrivilegeEscalation") is False:
-        text = "cannot set `allowPrivilegeEscalation` to false and "
+        detail = "cannot set `allowPrivilegeEscalation` to false and "
         if context.get("privileged"):
-            causes.invalid(field, context, f"{text}`privileged` to true")
+            errors.invalid(path, context, f"{detail}`privileged` to true")
         if "CAP_SYS_ADMIN" in context.get("capabilities", {}).get("add", ()):
-            causes.invalid(field, context, f"{text}`capabilities.Add` CAP_SYS_ADMIN")
-    _check_profiles(context, field, causes)
+            errors.invalid(path, context, f"{detail}`capabilities.Add` CAP_SYS_ADMIN")
+    _validate_profiles(context, path, errors)
 
 
-def _check_profiles(context: Object, at: str, causes: FieldErrors) -> None:
-    """Check the filters of system calls and of AppArmor."""
-    for name, title in (("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")):
+def _validate_profiles(context: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+    """Validate `seccompProfile` and `appArmorProfile`."""
+    for name, mechanism in (("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")):
         if name not in context:
             continue
-        profile, field = context[name], f"{at}.{name}"
-        missing = f"type is required when {name} is set"
-        check_choice(profile["type"], _PROFILES, f"{field}.type", causes, missing)
-        path, field = profile.get("localhostProfile"), f"{field}.localhostProfile"
+        profile, field_path = context[name], f"{path}.{name}"
+        required_detail = f"type is required when {name} is set"
+        validate_enum(
+            profile["type"], _PROFILE_TYPES, f"{field_path}.type", errors, required_detail
+        )
+        localhost_profile, field_path = (
+            profile.get("localhostProfile"),
+            f"{field_path}.localhostProfile",
+        )
         if profile["type"] == "Localhost":
-            if not path:
-                causes.required(field, f"must be set when {title} type is Localhost")
-            elif title == "seccomp":
-                check_relative_path(path, field, causes)
-            elif path != path.strip():
-                causes.invalid(field, path, "must not be padded with whitespace")
-        elif path is not None and profile["type"] in _PROFILES:
-            value = profile if title == "seccomp" else path
-            causes.invalid(field, value, f"can only be set when {title} type is Localhost")
+            if not localhost_profile:
+                errors.required(field_path, f"must be set when {mechanism} type is Localhost")
+            elif mechanism == "seccomp":
+                validate_relative_path(localhost_profile, field_path, errors)
+            elif localhost_profile != localhost_profile.strip():
+                errors.invalid(field_path, localhost_profile, "must not be padded with whitespace")
+        elif localhost_profile is not None and profile["type"] in _PROFILE_TYPES:
+            value = profile if mechanism == "seccomp" else localhost_profile
+            errors.invalid(field_path, value, f"can only be set when {mechanism} type is Localhost")
 
 
-def _check_sysctls(context: Object, spec: Object, at: str, causes: FieldErrors) -> None:
-    """Check settings of the kernel, which must not be those of the host."""
+def _validate_sysctls(
+    context: PodSecurityContext, spec: PodSpec, path: str, errors: FieldErrors
+) -> None:
+    """Validate a pod's sysctls, which must not affect a namespace that it shares with the host."""
     names: set[str] = set()
-    for number, setting in enumerate(context.get("sysctls", ())):
-        name, field = setting["name"], f"{at}[{number}].name"
+    for index, sysctl in enumerate(context.get("sysctls", ())):
+        name, field_path = sysctl["name"], f"{path}[{index}].name"
         if not name:
-            causes.required(field)
+            errors.required(field_path)
         elif len(name) > _SYSCTL_MAX or not re.fullmatch(_SYSCTL, name):
-            text = f"must have at most {_SYSCTL_MAX} characters and match regex ^{_SYSCTL}$"
-            causes.invalid(field, name, text)
+            detail = f"must have at most {_SYSCTL_MAX} characters and match regex ^{_SYSCTL}$"
+            errors.invalid(field_path, name, detail)
         elif name in names:
-            causes.duplicate(field, name)
+            errors.duplicate(field_path, name)
         names.add(name)
         if spec.get("hostNetwork") and name.startswith(_NETWORK_SYSCTLS):
-            causes.invalid(field, name, "may not be specified when 'hostNetwork' is true")
+            errors.invalid(field_path, name, "may not be specified when 'hostNetwork' is true")
         elif spec.get("hostIPC") and _IPC_SYSCTLS.fullmatch(name):
-            causes.invalid(field, name, "may not be specified when 'hostIPC' is true")
+            errors.invalid(field_path, name, "may not be specified when 'hostIPC' is true")

@@ -1,20 +1,22 @@
-"""Checks of single values, in Kubernetes' words."""
+"""Validation of single values: enums, ports, IDs, IP addresses, file paths and percentages."""
 
 from __future__ import annotations
 
 import ipaddress
 import re
 import socket
+from collections.abc import Hashable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-PORT_RANGE: Final = "must be between 1 and 65535, inclusive"
+
+_PORT_RANGE: Final = "must be between 1 and 65535, inclusive"
 _PORT_MAX: Final = 65535
 _PORT_NAME_MAX: Final = 15
 _ID_MAX: Final = 2**31 - 1
@@ -25,142 +27,194 @@ _PORT_NAME_RULES: Final = (
     (r"(?!.*--).*", "must not contain consecutive hyphens"),
     (r"(?!-)(.*[^-])?", "must not begin or end with a hyphen"),
 )
+T = TypeVar("T", bound=Hashable)
+IntOrPercent = int | str | None
+_PERCENT: Final = re.compile("[0-9]+%", re.ASCII)
+_PERCENT_FORMAT: Final = (
+    "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or "
+    "'93%', regex used for validation is '[0-9]+%')"
+)
+_PERCENT_MAX: Final = 100
 
 
-def check_form(value: str, form: Callable[[str], str], field: str, causes: FieldErrors) -> None:
-    """Check a text with a function of `formats`."""
-    if fault := form(value):
-        causes.invalid(field, value, fault)
-
-
-def check_name(
-    value: str | None, form: Callable[[str], str], field: str, causes: FieldErrors
+def validate_format(
+    value: str, format_check: Callable[[str], str], path: str, errors: FieldErrors
 ) -> None:
-    """Check a text that cannot be empty."""
+    """Validate a string with a function of `formats`."""
+    if problem := format_check(value):
+        errors.invalid(path, value, problem)
+
+
+def validate_required_format(
+    value: str | None, format_check: Callable[[str], str], path: str, errors: FieldErrors
+) -> None:
+    """Validate that a string is set and has a format."""
     if value:
-        check_form(value, form, field, causes)
+        validate_format(value, format_check, path, errors)
     else:
-        causes.required(field)
+        errors.required(path)
 
 
-def check_choice(
-    value: str | None, choices: Collection[str], field: str, causes: FieldErrors, missing: str = ""
+def validate_enum(
+    value: str | None,
+    allowed: Collection[str],
+    path: str,
+    errors: FieldErrors,
+    required_detail: str = "",
 ) -> None:
-    """Check that a value is one of the choices. `missing` says more if there is none."""
+    """Validate that a string is set and is one of the `allowed` values."""
     if not value:
-        causes.required(field, missing)
-    elif value not in choices:
-        causes.unsupported(field, value, choices)
+        errors.required(path, required_detail)
+    elif value not in allowed:
+        errors.unsupported(path, value, allowed)
 
 
-def check_port(number: int, field: str, causes: FieldErrors) -> None:
-    """Check the number of a port."""
-    if not 1 <= number <= _PORT_MAX:
-        causes.invalid(field, number, PORT_RANGE)
+def validate_port(port: int, path: str, errors: FieldErrors) -> None:
+    """Validate that a port number is between 1 and 65535, like `IsValidPortNum`."""
+    if not 1 <= port <= _PORT_MAX:
+        errors.invalid(path, port, _PORT_RANGE)
 
 
-def check_port_name(name: str, field: str, causes: FieldErrors) -> None:
-    """Check the name of a container's port."""
+def validate_port_name(name: str, path: str, errors: FieldErrors) -> None:
+    """Validate a named port, like `IsValidPortName`."""
     if len(name) > _PORT_NAME_MAX:
-        causes.invalid(field, name, f"must be no more than {_PORT_NAME_MAX} bytes")
+        errors.invalid(path, name, f"must be no more than {_PORT_NAME_MAX} bytes")
         return
-    for pattern, fault in _PORT_NAME_RULES:
+    for pattern, problem in _PORT_NAME_RULES:
         if not re.fullmatch(pattern, name, re.DOTALL):
-            causes.invalid(field, name, fault)
+            errors.invalid(path, name, problem)
 
 
-def check_port_reference(port: int | str, field: str, causes: FieldErrors) -> None:
-    """Check a port that is given as its number or name."""
+def validate_port_number_or_name(port: int | str, path: str, errors: FieldErrors) -> None:
+    """Validate a port that is given by number or by name, like `ValidatePortNumOrName`."""
     if isinstance(port, int):
-        check_port(port, field, causes)
+        validate_port(port, path, errors)
     else:
-        check_port_name(port, field, causes)
+        validate_port_name(port, path, errors)
 
 
-def check_not_negative(
-    item: dict[str, Any], names: tuple[str, ...], at: str, causes: FieldErrors
+def validate_non_negative(
+    struct: Mapping[str, Any], fields: tuple[str, ...], path: str, errors: FieldErrors
 ) -> None:
-    """Check numbers of an object."""
-    for name in names:
-        if (item.get(name) or 0) < 0:
-            causes.invalid(f"{at}.{name}", item[name], NOT_NEGATIVE)
+    """Validate that the named integer fields are not negative, like `ValidateNonnegativeField`."""
+    for field in fields:
+        if (struct.get(field) or 0) < 0:
+            errors.invalid(f"{path}.{field}", struct[field], NOT_NEGATIVE)
 
 
-def check_ids(item: dict[str, Any], names: tuple[str, ...], at: str, causes: FieldErrors) -> None:
-    """Check the ids of users and groups in an object."""
-    for name in names:
-        if name in item:
-            check_id(item[name], f"{at}.{name}", causes)
+def validate_unix_ids(
+    struct: Mapping[str, Any], fields: tuple[str, ...], path: str, errors: FieldErrors
+) -> None:
+    """Validate the named fields, where they are set, as Unix user or group IDs."""
+    for field in fields:
+        if field in struct:
+            validate_unix_id(struct[field], f"{path}.{field}", errors)
 
 
-def check_id(number: int, field: str, causes: FieldErrors) -> None:
-    """Check the id of a user or group."""
-    if not 0 <= number <= _ID_MAX:
-        causes.invalid(field, number, f"must be between 0 and {_ID_MAX}, inclusive")
+def validate_unix_id(unix_id: int, path: str, errors: FieldErrors) -> None:
+    """Validate a Unix user or group ID, like `IsValidUserID`."""
+    if not 0 <= unix_id <= _ID_MAX:
+        errors.invalid(path, unix_id, f"must be between 0 and {_ID_MAX}, inclusive")
 
 
-def check_mode(item: dict[str, Any], name: str, at: str, causes: FieldErrors) -> None:
-    """Check the permissions of files."""
-    mode = item.get(name)
+def validate_file_mode(
+    struct: Mapping[str, Any], field: str, path: str, errors: FieldErrors
+) -> None:
+    """Validate that a field, if it is set, holds permission bits between 0 and 0777."""
+    mode = struct.get(field)
     if mode is not None and not 0 <= mode <= _MODE_MAX:
-        text = "must be a number between 0 and 0777 (octal), both inclusive"
-        causes.invalid(f"{at}.{name}", mode, text)
+        detail = "must be a number between 0 and 0777 (octal), both inclusive"
+        errors.invalid(f"{path}.{field}", mode, detail)
 
 
-def check_ip(text: str, field: str, causes: FieldErrors) -> None:
-    """Check an IP address."""
-    if fault := ip_fault(text):
-        causes.invalid(field, text, fault)
+def validate_ip(address: str, path: str, errors: FieldErrors) -> None:
+    """Validate an IP address."""
+    if problem := ip_error(address):
+        errors.invalid(path, address, problem)
 
 
-def ip_fault(text: str) -> str:
-    """Return what is wrong with an IP address, "" if nothing is."""
+def ip_error(address: str) -> str:
+    """Return the error message for an IP address, "" if it is valid."""
     with suppress(OSError, ValueError):
-        # Each report about a pod has some, and the module takes a hundred times as long.
-        socket.inet_pton(socket.AF_INET, text)
+        # Fast path for pod status updates: `ipaddress` is a hundred times slower.
+        socket.inet_pton(socket.AF_INET, address)
         return ""
     try:
-        found = ipaddress.ip_address(text)
+        parsed = ipaddress.ip_address(address)
     except ValueError:
-        if re.fullmatch(r"\d{1,9}(\.\d{1,9}){3}", text, re.ASCII) and all(
-            int(part) <= 255  # noqa: PLR2004 - a byte
-            for part in text.split(".")
+        if re.fullmatch(r"\d{1,9}(\.\d{1,9}){3}", address, re.ASCII) and all(
+            int(octet) <= 255  # noqa: PLR2004 - a byte
+            for octet in address.split(".")
         ):
             return "must not have leading 0s"
         return "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
-    if isinstance(found, ipaddress.IPv6Address) and found.ipv4_mapped:
+    if isinstance(parsed, ipaddress.IPv6Address) and parsed.ipv4_mapped:
         return "must not be an IPv4-mapped IPv6 address"
     return ""
 
 
-def check_cidr(text: str, field: str, causes: FieldErrors) -> None:
-    """Check a range of IP addresses."""
-    address, _, length = text.partition("/")
+def validate_cidr(cidr: str, path: str, errors: FieldErrors) -> None:
+    """Validate an IP range in CIDR notation."""
+    address, _, length = cidr.partition("/")
     try:
-        found = ipaddress.ip_network((address, int(length)), strict=False)
+        network = ipaddress.ip_network((address, int(length)), strict=False)
     except ValueError:
         example = "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
-        causes.invalid(field, text, f"must be a valid CIDR value, {example}")
+        errors.invalid(path, cidr, f"must be a valid CIDR value, {example}")
         return
-    if found.network_address != ipaddress.ip_address(address):
-        causes.invalid(field, text, "must not have bits set beyond the prefix length")
+    if network.network_address != ipaddress.ip_address(address):
+        errors.invalid(path, cidr, "must not have bits set beyond the prefix length")
 
 
-def check_relative_path(path: str, field: str, causes: FieldErrors) -> None:
-    """Check a path that has to stay in its directory."""
-    if path.startswith("/"):
-        causes.invalid(field, path, "must be a relative path")
-    check_no_way_up(path, field, causes)
+def validate_relative_path(file_path: str, path: str, errors: FieldErrors) -> None:
+    """Validate that a file path is relative and has no `..`, like `validateLocalDescendingPath`."""
+    if file_path.startswith("/"):
+        errors.invalid(path, file_path, "must be a relative path")
+    validate_no_backsteps(file_path, path, errors)
 
 
-def check_file_path(path: str, field: str, causes: FieldErrors) -> None:
-    """Check the path of a file in a volume, where names with `..` at the start are reserved."""
-    check_relative_path(path, field, causes)
-    if path.startswith("..") and not path.startswith("../"):
-        causes.invalid(field, path, "must not start with '..'")
+def validate_volume_file_path(file_path: str, path: str, errors: FieldErrors) -> None:
+    """Validate the path of a projected file. Names that start with `..` are reserved."""
+    validate_relative_path(file_path, path, errors)
+    if file_path.startswith("..") and not file_path.startswith("../"):
+        errors.invalid(path, file_path, "must not start with '..'")
 
 
-def check_no_way_up(path: str, field: str, causes: FieldErrors) -> None:
-    """Check that a path does not contain the parent directory."""
-    if ".." in path.split("/"):
-        causes.invalid(field, path, "must not contain '..'")
+def validate_no_backsteps(file_path: str, path: str, errors: FieldErrors) -> None:
+    """Validate that a file path has no `..` segment, like `validatePathNoBacksteps`."""
+    if ".." in file_path.split("/"):
+        errors.invalid(path, file_path, "must not contain '..'")
+
+
+def enumerate_duplicates(values: Iterable[T]) -> Iterator[tuple[int, T, bool]]:
+    """Like `enumerate`, but also yield whether each value has occurred before."""
+    seen: set[T] = set()
+    for index, value in enumerate(values):
+        yield index, value, value in seen
+        seen.add(value)
+
+
+def validate_int_or_percent(value: IntOrPercent, path: str, errors: FieldErrors) -> None:
+    """Validate a non-negative integer or percentage, like `ValidatePositiveIntOrPercent`."""
+    if isinstance(value, str):
+        if not _PERCENT.fullmatch(value):
+            errors.invalid(path, value, _PERCENT_FORMAT)
+    elif value is not None and value < 0:
+        errors.invalid(path, value, NOT_NEGATIVE)
+
+
+def validate_at_most_100_percent(value: IntOrPercent, path: str, errors: FieldErrors) -> None:
+    """Validate that a percentage is at most 100, like `IsNotMoreThan100Percent`."""
+    if (
+        isinstance(value, str)
+        and _PERCENT.fullmatch(value)
+        and int_or_percent_value(value) > _PERCENT_MAX
+    ):
+        errors.invalid(path, value, "must not be greater than 100%")
+
+
+def int_or_percent_value(value: IntOrPercent) -> int:
+    """Return the integer, or the number before `%`. An unset or malformed value counts as 0."""
+    if isinstance(value, str):
+        return int(value[:-1]) if _PERCENT.fullmatch(value) else 0
+    return value or 0

@@ -1,120 +1,135 @@
-"""Volumes in containers: as directories, and as block devices."""
+"""Validation of a container's `volumeMounts` and `volumeDevices`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.validation.values import check_relative_path
+from decube.parts.orchestrator.validation.values import validate_relative_path
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        EphemeralContainer,
+        Volume,
+        VolumeMount,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _PROPAGATIONS: Final = frozenset({"Bidirectional", "HostToContainer", "None"})
-_READ_ONLY: Final = frozenset({"Disabled", "Enabled", "IfPossible"})
+_RECURSIVE_READ_ONLY_MODES: Final = frozenset({"Disabled", "Enabled", "IfPossible"})
 
 
-def check_mounts(
-    container: Object, volumes: Mapping[str, Object], at: str, causes: FieldErrors
+def validate_volume_mounts(
+    container: Container | EphemeralContainer,
+    volumes: Mapping[str, Volume],
+    path: str,
+    errors: FieldErrors,
 ) -> None:
-    """Check where a container has the valid volumes of its pod."""
+    """Validate a container's mounts and block devices against the pod's valid `volumes`."""
     mounts, devices = container.get("volumeMounts", ()), container.get("volumeDevices", ())
-    paths: set[str] = set()
+    mount_paths: set[str] = set()
     device_names = {device["name"] for device in devices}
     device_paths = {device["devicePath"] for device in devices}
-    for number, mount in enumerate(mounts):
-        field, path = f"{at}.volumeMounts[{number}]", mount["mountPath"]
-        _check_reference(mount["name"], volumes, f"{field}.name", causes)
-        if not path:
-            causes.required(f"{field}.mountPath")
-        if path in paths:
-            causes.invalid(f"{field}.mountPath", path, "must be unique")
-        paths.add(path)
+    for index, mount in enumerate(mounts):
+        entry_path, mount_path = f"{path}.volumeMounts[{index}]", mount["mountPath"]
+        _validate_volume_name(mount["name"], volumes, f"{entry_path}.name", errors)
+        if not mount_path:
+            errors.required(f"{entry_path}.mountPath")
+        if mount_path in mount_paths:
+            errors.invalid(f"{entry_path}.mountPath", mount_path, "must be unique")
+        mount_paths.add(mount_path)
         if mount["name"] in device_names:
-            text = "must not already exist in volumeDevices"
-            causes.invalid(f"{field}.name", mount["name"], text)
-        if path in device_paths:
-            text = "must not already exist as a path in volumeDevices"
-            causes.invalid(f"{field}.mountPath", path, text)
-        _check_part(mount, field, f"{at}.volumeMounts", causes)
-        _check_propagation(mount, container, f"{at}.volumeMounts", causes)
+            detail = "must not already exist in volumeDevices"
+            errors.invalid(f"{entry_path}.name", mount["name"], detail)
+        if mount_path in device_paths:
+            detail = "must not already exist as a path in volumeDevices"
+            errors.invalid(f"{entry_path}.mountPath", mount_path, detail)
+        _validate_sub_path(mount, entry_path, f"{path}.volumeMounts", errors)
+        _validate_propagation(mount, container, f"{path}.volumeMounts", errors)
     if devices:
-        _check_devices(container, volumes, f"{at}.volumeDevices", causes)
+        _validate_volume_devices(container, volumes, f"{path}.volumeDevices", errors)
 
 
-def _check_reference(
-    name: str, volumes: Mapping[str, Object], field: str, causes: FieldErrors
+def _validate_volume_name(
+    name: str, volumes: Mapping[str, Volume], path: str, errors: FieldErrors
 ) -> None:
     if not name:
-        causes.required(field)
+        errors.required(path)
     if name not in volumes:
-        causes.not_found(field, name)
+        errors.not_found(path, name)
 
 
-def _check_part(mount: Object, field: str, at: str, causes: FieldErrors) -> None:
-    """Check which part of a volume is mounted."""
+def _validate_sub_path(mount: VolumeMount, entry_path: str, path: str, errors: FieldErrors) -> None:
+    """Validate `subPath` and `subPathExpr`. Kubernetes reports some errors without the index."""
     if mount.get("subPath"):
-        check_relative_path(mount["subPath"], f"{at}.subPath", causes)
+        validate_relative_path(mount["subPath"], f"{path}.subPath", errors)
     if expression := mount.get("subPathExpr"):
         if mount.get("subPath"):
-            text = "subPathExpr and subPath are mutually exclusive"
-            causes.invalid(f"{field}.subPathExpr", expression, text)
-        check_relative_path(expression, f"{at}.subPathExpr", causes)
+            detail = "subPathExpr and subPath are mutually exclusive"
+            errors.invalid(f"{entry_path}.subPathExpr", expression, detail)
+        validate_relative_path(expression, f"{path}.subPathExpr", errors)
 
 
-def _check_propagation(mount: Object, container: Object, at: str, causes: FieldErrors) -> None:
-    """Check what other mounts below a volume do."""
+def _validate_propagation(
+    mount: VolumeMount, container: Container | EphemeralContainer, path: str, errors: FieldErrors
+) -> None:
+    """Validate `mountPropagation` and `recursiveReadOnly`."""
     propagation = mount.get("mountPropagation")
     if propagation is not None:
-        field = f"{at}.mountPropagation"
+        field_path = f"{path}.mountPropagation"
         if propagation not in _PROPAGATIONS:
-            causes.unsupported(field, propagation, _PROPAGATIONS)
+            errors.unsupported(field_path, propagation, _PROPAGATIONS)
         is_privileged = container.get("securityContext", {}).get("privileged")
         if propagation == "Bidirectional" and not is_privileged:
-            text = "Bidirectional mount propagation is available only to privileged containers"
-            causes.forbidden(field, text)
-    recursive, field = mount.get("recursiveReadOnly", "Disabled"), f"{at}.recursiveReadOnly"
-    if recursive not in _READ_ONLY:
-        causes.unsupported(field, recursive, _READ_ONLY)
+            detail = "Bidirectional mount propagation is available only to privileged containers"
+            errors.forbidden(field_path, detail)
+    recursive, field_path = mount.get("recursiveReadOnly", "Disabled"), f"{path}.recursiveReadOnly"
+    if recursive not in _RECURSIVE_READ_ONLY_MODES:
+        errors.unsupported(field_path, recursive, _RECURSIVE_READ_ONLY_MODES)
     elif recursive != "Disabled":
         if not mount.get("readOnly"):
-            causes.forbidden(field, "may only be specified when readOnly is true")
+            errors.forbidden(field_path, "may only be specified when readOnly is true")
         if propagation not in (None, "None"):
-            text = "may only be specified when mountPropagation is None or not specified"
-            causes.forbidden(field, text)
+            detail = "may only be specified when mountPropagation is None or not specified"
+            errors.forbidden(field_path, detail)
 
 
-def _check_devices(
-    container: Object, volumes: Mapping[str, Object], at: str, causes: FieldErrors
+def _validate_volume_devices(
+    container: Container | EphemeralContainer,
+    volumes: Mapping[str, Volume],
+    path: str,
+    errors: FieldErrors,
 ) -> None:
     mounts = container.get("volumeMounts", ())
     mounted = {mount["name"] for mount in mounts}
     mount_paths = {mount["mountPath"] for mount in mounts}
     names: set[str] = set()
-    paths: set[str] = set()
-    for number, device in enumerate(container["volumeDevices"]):
-        field, name, path = f"{at}[{number}]", device["name"], device["devicePath"]
-        _check_reference(name, volumes, f"{field}.name", causes)
+    device_paths: set[str] = set()
+    for index, device in enumerate(container["volumeDevices"]):
+        entry_path, name, device_path = f"{path}[{index}]", device["name"], device["devicePath"]
+        _validate_volume_name(name, volumes, f"{entry_path}.name", errors)
         if name in volumes and not volumes[name].keys() & {"persistentVolumeClaim", "ephemeral"}:
-            text = (
+            detail = (
                 "can only use volume source type of PersistentVolumeClaim or Ephemeral for block "
                 "mode"
             )
-            causes.invalid(f"{field}.name", name, text)
+            errors.invalid(f"{entry_path}.name", name, detail)
         if name in names:
-            causes.invalid(f"{field}.name", name, "must be unique")
+            errors.invalid(f"{entry_path}.name", name, "must be unique")
         if name in mounted:
-            causes.invalid(f"{field}.name", name, "must not already exist in volumeMounts")
-        if not path:
-            causes.required(f"{field}.devicePath")
-        if path in paths:
-            causes.invalid(f"{field}.devicePath", path, "must be unique")
-        if path in mount_paths:
-            text = "must not already exist as a path in volumeMounts"
-            causes.invalid(f"{field}.devicePath", path, text)
-        if ".." in path.split("/"):
-            causes.invalid(f"{field}.devicePath", path, "can not contain backsteps ('..')")
+            errors.invalid(f"{entry_path}.name", name, "must not already exist in volumeMounts")
+        if not device_path:
+            errors.required(f"{entry_path}.devicePath")
+        if device_path in device_paths:
+            errors.invalid(f"{entry_path}.devicePath", device_path, "must be unique")
+        if device_path in mount_paths:
+            detail = "must not already exist as a path in volumeMounts"
+            errors.invalid(f"{entry_path}.devicePath", device_path, detail)
+        if ".." in device_path.split("/"):
+            errors.invalid(
+                f"{entry_path}.devicePath", device_path, "can not contain backsteps ('..')"
+            )
         names.add(name)
-        paths.add(path)
+        device_paths.add(device_path)

@@ -1,21 +1,26 @@
-"""What can be in a volume. Pods and PersistentVolumes have most sources in common."""
+"""Defaulting and validation of the volume sources that pods and PersistentVolumes share."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import check_form, check_no_way_up
+from decube.parts.orchestrator.validation.values import validate_format, validate_no_backsteps
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        CSIVolumeSource,
+        HostPathVolumeSource,
+        NFSVolumeSource,
+    )
 
-    Check = Callable[[dict[str, Any], str, FieldErrors], None]
 
-_PATH_TYPES: Final = frozenset(
+SourceValidator: TypeAlias = Callable[[Any, str, FieldErrors], None]
+_HOST_PATH_TYPES: Final = frozenset(
     {
         "",
         "BlockDevice",
@@ -27,7 +32,7 @@ _PATH_TYPES: Final = frozenset(
         "Socket",
     }
 )
-_DRIVER_MAX: Final = 63
+_DRIVER_NAME_MAX: Final = 63
 _DEFAULTS: Final[Mapping[str, Mapping[str, object]]] = {
     "hostPath": {"type": ""},
     "iscsi": {"iscsiInterface": "default"},
@@ -40,8 +45,8 @@ _DEFAULTS: Final[Mapping[str, Mapping[str, object]]] = {
     },
     "scaleIO": {"storageMode": "ThinProvisioned", "fsType": "xfs"},
 }
-# The fields that sources without other checks need.
-_REQUIRED: Final[Mapping[str, tuple[str, ...]]] = {
+# For the sources that have no validator of their own.
+_REQUIRED_FIELDS: Final[Mapping[str, tuple[str, ...]]] = {
     "awsElasticBlockStore": ("volumeID",),
     "azureDisk": ("diskName", "diskURI"),
     "azureFile": ("secretName", "shareName"),
@@ -61,81 +66,84 @@ _REQUIRED: Final[Mapping[str, tuple[str, ...]]] = {
     "vsphereVolume": ("volumePath",),
     "storageos": ("volumeName",),
 }
-# Causes have other names than the fields here.
-_TITLES: Final = {"gcePersistentDisk": "persistentDisk"}
-_REPEATED: Final = {"downwardAPI": "downwarAPI", "cephfs": "cephFS"}
+# Kubernetes reports errors in these sources under other names, including a typo.
+_REPORTED_NAMES: Final = {"gcePersistentDisk": "persistentDisk"}
+_REPORTED_NAMES_IF_EXTRA: Final = {"downwardAPI": "downwarAPI", "cephfs": "cephFS"}
 
 
-def default_source(volume: Object) -> None:
-    """Set the defaults of the sources that pods and PersistentVolumes have."""
+def default_volume_source(volume: Mapping[str, Any]) -> None:
+    """Set the defaults of the source in a pod's volume or a PersistentVolume's spec."""
     for name in volume.keys() & _DEFAULTS.keys():
         for field, value in _DEFAULTS[name].items():
             volume[name].setdefault(field, value)
 
 
-def check_source(
-    volume: Object,
-    names: tuple[str, ...],
-    at: str,
-    causes: FieldErrors,
-    checks: Mapping[str, Check],
+def validate_volume_source(
+    volume: Mapping[str, Any],
+    source_names: tuple[str, ...],
+    path: str,
+    errors: FieldErrors,
+    validators: Mapping[str, SourceValidator],
 ) -> None:
-    """Check that a volume has one of the named sources, and that. `checks` has special ones."""
-    found = [name for name in names if name in volume]
-    if not found:
-        causes.required(at, "must specify a volume type")
+    """Validate that a volume has exactly one of `source_names`, and validate that source.
+
+    `validators` adds to and overrides the validators of this module.
+    """
+    present = [name for name in source_names if name in volume]
+    if not present:
+        errors.required(path, "must specify a volume type")
         return
-    for name in found[1:]:
-        text = "may not specify more than 1 volume type"
-        causes.forbidden(f"{at}.{_REPEATED.get(name, name)}", text)
-    name = found[0]
-    source, field = volume[name], f"{at}.{_TITLES.get(name, name)}"
-    for part in _REQUIRED.get(name, ()):
-        if not source.get(part):
-            causes.required(f"{field}.{part}")
-    if check := checks.get(name) or _CHECKS.get(name):
-        check(source, field, causes)
+    for name in present[1:]:
+        detail = "may not specify more than 1 volume type"
+        errors.forbidden(f"{path}.{_REPORTED_NAMES_IF_EXTRA.get(name, name)}", detail)
+    name = present[0]
+    source, source_path = volume[name], f"{path}.{_REPORTED_NAMES.get(name, name)}"
+    for required in _REQUIRED_FIELDS.get(name, ()):
+        if not source.get(required):
+            errors.required(f"{source_path}.{required}")
+    if validator := validators.get(name) or _VALIDATORS.get(name):
+        validator(source, source_path, errors)
 
 
-def _check_host_path(source: Object, at: str, causes: FieldErrors) -> None:
+def _validate_host_path(source: HostPathVolumeSource, path: str, errors: FieldErrors) -> None:
     if not source["path"]:
-        causes.required(f"{at}.path")
+        errors.required(f"{path}.path")
         return
-    check_no_way_up(source["path"], f"{at}.path", causes)
-    if source["type"] not in _PATH_TYPES:
-        causes.unsupported(f"{at}.type", source["type"], _PATH_TYPES)
+    validate_no_backsteps(source["path"], f"{path}.path", errors)
+    if source["type"] not in _HOST_PATH_TYPES:
+        errors.unsupported(f"{path}.type", source["type"], _HOST_PATH_TYPES)
 
 
-def _check_nfs(source: Object, at: str, causes: FieldErrors) -> None:
+def _validate_nfs(source: NFSVolumeSource, path: str, errors: FieldErrors) -> None:
     for name in ("server", "path"):
         if not source[name]:
-            causes.required(f"{at}.{name}")
+            errors.required(f"{path}.{name}")
     if not source["path"].startswith("/"):
-        causes.invalid(f"{at}.path", source["path"], "must be an absolute path")
+        errors.invalid(f"{path}.path", source["path"], "must be an absolute path")
 
 
-def check_driver(name: str, field: str, causes: FieldErrors) -> None:
-    """Check the name of a CSI driver."""
+def validate_csi_driver_name(name: str, path: str, errors: FieldErrors) -> None:
+    """Validate the name of a CSI driver, like `ValidateCSIDriverName`."""
     if not name:
-        causes.required(field)
-    elif len(name) > _DRIVER_MAX:
-        causes.too_long(field, _DRIVER_MAX)
-    elif fault := formats.subdomain(name.lower()):
-        causes.invalid(field, name, fault)
+        errors.required(path)
+    elif len(name) > _DRIVER_NAME_MAX:
+        errors.too_long(path, _DRIVER_NAME_MAX)
+    elif problem := formats.subdomain(name.lower()):
+        errors.invalid(path, name, problem)
 
 
-def _check_csi(source: Object, at: str, causes: FieldErrors) -> None:
-    check_driver(source["driver"], f"{at}.driver", causes)
+def _validate_csi(source: CSIVolumeSource, path: str, errors: FieldErrors) -> None:
+    validate_csi_driver_name(source["driver"], f"{path}.driver", errors)
     if "nodePublishSecretRef" in source:
         name = source["nodePublishSecretRef"].get("name", "")
         if name:
-            check_form(name, formats.subdomain, f"{at}.name", causes)
+            validate_format(name, formats.subdomain, f"{path}.name", errors)
         else:
-            causes.required(f"{at}.nodePublishSecretRef.name")
+            errors.required(f"{path}.nodePublishSecretRef.name")
 
 
-_CHECKS: Final[dict[str, Check]] = {
-    "hostPath": _check_host_path,
-    "nfs": _check_nfs,
-    "csi": _check_csi,
+_VALIDATORS: Final[dict[str, SourceValidator]] = {
+    "hostPath": _validate_host_path,
+    "nfs": _validate_nfs,
+    "csi": _validate_csi,
 }

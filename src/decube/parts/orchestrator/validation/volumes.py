@@ -1,39 +1,58 @@
-"""The volumes of pods."""
+"""Defaulting and validation of a pod's `volumes`."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, cast
 
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.claims import check_claim_spec, default_claim_spec
+from decube.parts.orchestrator.validation.claims import default_claim_spec, validate_claim_spec
 from decube.parts.orchestrator.validation.environment import (
-    FILE_FIELDS,
-    check_amount_reference,
-    check_field,
+    VOLUME_FIELD_PATHS,
+    validate_field_ref,
+    validate_resource_field_ref,
 )
-from decube.parts.orchestrator.validation.images import PULL_POLICIES, pull_policy
-from decube.parts.orchestrator.validation.metadata import check_labels
+from decube.parts.orchestrator.validation.images import PULL_POLICIES, default_pull_policy
+from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.values import (
-    check_choice,
-    check_file_path,
-    check_mode,
-    check_name,
+    validate_enum,
+    validate_file_mode,
+    validate_required_format,
+    validate_volume_file_path,
 )
-from decube.parts.orchestrator.validation.volume_sources import check_source, default_source
+from decube.parts.orchestrator.validation.volume_sources import (
+    SourceValidator,
+    default_volume_source,
+    validate_volume_source,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Sequence
 
+    from decube.parts.orchestrator.model.api import (
+        ConfigMapProjection,
+        ConfigMapVolumeSource,
+        DownwardAPIProjection,
+        DownwardAPIVolumeSource,
+        EmptyDirVolumeSource,
+        EphemeralVolumeSource,
+        ImageVolumeSource,
+        KeyToPath,
+        ProjectedVolumeSource,
+        SecretProjection,
+        SecretVolumeSource,
+        ServiceAccountTokenProjection,
+        Volume,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_FILE_MODE: Final = 0o644
-_WITH_MODE: Final = ("secret", "configMap", "downwardAPI", "projected")
-_TOKEN_S: Final = 3600
-_TOKEN_S_MIN: Final = 600
-_TOKEN_S_MAX: Final = 2**32
-# In the order in which Kubernetes decides which of several sources is wrong.
+_DEFAULT_FILE_MODE: Final = 0o644
+_SOURCES_WITH_MODE: Final = ("secret", "configMap", "downwardAPI", "projected")
+_TOKEN_EXPIRATION_S: Final = 3600
+_TOKEN_EXPIRATION_S_MIN: Final = 600
+_TOKEN_EXPIRATION_S_MAX: Final = 2**32
+# In Kubernetes' order: of several sources, the first is validated and the others are forbidden.
 _ORDER: Final = (
     "emptyDir hostPath gitRepo gcePersistentDisk awsElasticBlockStore secret nfs iscsi glusterfs "
     "flocker persistentVolumeClaim rbd cinder cephfs quobyte downwardAPI fc flexVolume configMap "
@@ -43,155 +62,174 @@ _ORDER: Final = (
 _SOURCES: Final = tuple(_ORDER.split())
 
 
-def default_volume(volume: Object) -> None:
-    """Set the defaults of a volume. Without a source it is an empty directory."""
+def default_volume(volume: Volume) -> None:
+    """Set the defaults of a volume. A volume without a source is an `emptyDir`."""
     if len(volume) == 1:
         volume["emptyDir"] = {}
-    default_source(volume)
-    for name in _WITH_MODE:
+    default_volume_source(volume)
+    for name in _SOURCES_WITH_MODE:
         if name in volume:
-            volume[name].setdefault("defaultMode", _FILE_MODE)
-    _default_files(volume.get("downwardAPI", {}))
+            volume[name].setdefault("defaultMode", _DEFAULT_FILE_MODE)
+    _default_downward_api(volume.get("downwardAPI", {}))
     for source in volume.get("projected", {}).get("sources") or ():
-        _default_files(source.get("downwardAPI", {}))
+        _default_downward_api(source.get("downwardAPI", {}))
         if "serviceAccountToken" in source:
-            source["serviceAccountToken"].setdefault("expirationSeconds", _TOKEN_S)
+            source["serviceAccountToken"].setdefault("expirationSeconds", _TOKEN_EXPIRATION_S)
     if "image" in volume:
         image = volume["image"]
-        image.setdefault("pullPolicy", pull_policy(image.get("reference", "")))
+        image.setdefault("pullPolicy", default_pull_policy(image.get("reference", "")))
     if template := volume.get("ephemeral", {}).get("volumeClaimTemplate"):
         default_claim_spec(template["spec"])
 
 
-def _default_files(source: Object) -> None:
-    for item in source.get("items", ()):
-        if "fieldRef" in item:
-            item["fieldRef"].setdefault("apiVersion", "v1")
+def _default_downward_api(source: DownwardAPIVolumeSource | DownwardAPIProjection) -> None:
+    for file in source.get("items", ()):
+        if "fieldRef" in file:
+            file["fieldRef"].setdefault("apiVersion", "v1")
 
 
-def check_volumes(volumes: list[Object], at: str, causes: FieldErrors) -> dict[str, Object]:
-    """Check the volumes of a pod. Returns the valid ones by name, which containers can use."""
-    valid: dict[str, Object] = {}
-    for number, volume in enumerate(volumes):
-        field, name, before = f"{at}[{number}]", volume["name"], len(causes)
-        check_source(volume, _SOURCES, field, causes, _CHECKS)
-        check_name(name, formats.dns_label, f"{field}.name", causes)
+def validate_volumes(volumes: list[Volume], path: str, errors: FieldErrors) -> dict[str, Volume]:
+    """Validate the volumes of a pod, and return the valid ones by name. Like `ValidateVolumes`."""
+    valid: dict[str, Volume] = {}
+    for index, volume in enumerate(volumes):
+        field_path, name, error_count = f"{path}[{index}]", volume["name"], len(errors)
+        validate_volume_source(volume, _SOURCES, field_path, errors, _VALIDATORS)
+        validate_required_format(name, formats.dns_label, f"{field_path}.name", errors)
         if name in valid:
-            causes.duplicate(f"{field}.name", name)
-        if len(causes) == before:
+            errors.duplicate(f"{field_path}.name", name)
+        if len(errors) == error_count:
             valid[name] = volume
     return valid
 
 
-def _check_empty(source: Object, at: str, causes: FieldErrors) -> None:
+def _validate_empty_dir(source: EmptyDirVolumeSource, path: str, errors: FieldErrors) -> None:
     if parse_quantity(source.get("sizeLimit", "0")).nano < 0:
-        text = "SizeLimit field must be a valid resource quantity"
-        causes.forbidden(f"{at}.sizeLimit", text)
+        detail = "SizeLimit field must be a valid resource quantity"
+        errors.forbidden(f"{path}.sizeLimit", detail)
 
 
-def _check_secret(source: Object, at: str, causes: FieldErrors) -> None:
+def _validate_secret(source: SecretVolumeSource, path: str, errors: FieldErrors) -> None:
     if not source.get("secretName"):
-        causes.required(f"{at}.secretName")
-    check_mode(source, "defaultMode", at, causes)
-    _check_keys(source, at, causes)
+        errors.required(f"{path}.secretName")
+    validate_file_mode(source, "defaultMode", path, errors)
+    _validate_key_to_paths(source.get("items", ()), path, errors)
 
 
-def _check_config(source: Object, at: str, causes: FieldErrors) -> None:
+def _validate_named_source(
+    source: ConfigMapVolumeSource | ConfigMapProjection | SecretProjection,
+    path: str,
+    errors: FieldErrors,
+) -> None:
     if not source.get("name"):
-        causes.required(f"{at}.name")
-    check_mode(source, "defaultMode", at, causes)
-    _check_keys(source, at, causes)
+        errors.required(f"{path}.name")
+    validate_file_mode(source, "defaultMode", path, errors)
+    _validate_key_to_paths(source.get("items", ()), path, errors)
 
 
-def _check_keys(source: Object, at: str, causes: FieldErrors) -> None:
-    """Check which keys become files."""
-    for number, item in enumerate(source.get("items", ())):
-        field = f"{at}.items[{number}]"
+def _validate_key_to_paths(items: Sequence[KeyToPath], path: str, errors: FieldErrors) -> None:
+    """Validate the `items` of a ConfigMap or Secret source, which map keys to file paths."""
+    for index, key_to_path in enumerate(items):
+        field_path = f"{path}.items[{index}]"
         for name in ("key", "path"):
-            if not item[name]:
-                causes.required(f"{field}.{name}")
-        check_file_path(item["path"], f"{field}.path", causes)
-        check_mode(item, "mode", field, causes)
+            if not key_to_path[name]:
+                errors.required(f"{field_path}.{name}")
+        validate_volume_file_path(key_to_path["path"], f"{field_path}.path", errors)
+        validate_file_mode(key_to_path, "mode", field_path, errors)
 
 
-def _check_pod_fields(source: Object, at: str, causes: FieldErrors) -> None:
-    """Check files with facts about the pod."""
-    check_mode(source, "defaultMode", at, causes)
-    for item in source.get("items", ()):
-        if not item["path"]:
-            causes.required(f"{at}.path")
-        check_file_path(item["path"], f"{at}.path", causes)
-        if "fieldRef" in item:
-            check_field(item["fieldRef"], f"{at}.fieldRef", causes, FILE_FIELDS)
-            if "resourceFieldRef" in item:
-                text = "fieldRef and resourceFieldRef can not be specified simultaneously"
-                causes.invalid(at, "resource", text)
-        elif "resourceFieldRef" in item:
-            reference, field = item["resourceFieldRef"], f"{at}.resourceFieldRef"
-            check_amount_reference(reference, field, causes, needs_container=True)
+def _validate_downward_api(
+    source: DownwardAPIVolumeSource | DownwardAPIProjection, path: str, errors: FieldErrors
+) -> None:
+    """Validate the files of a downward API volume or projection."""
+    validate_file_mode(source, "defaultMode", path, errors)
+    for file in source.get("items", ()):
+        if not file["path"]:
+            errors.required(f"{path}.path")
+        validate_volume_file_path(file["path"], f"{path}.path", errors)
+        if "fieldRef" in file:
+            validate_field_ref(file["fieldRef"], f"{path}.fieldRef", errors, VOLUME_FIELD_PATHS)
+            if "resourceFieldRef" in file:
+                detail = "fieldRef and resourceFieldRef can not be specified simultaneously"
+                errors.invalid(path, "resource", detail)
+        elif "resourceFieldRef" in file:
+            reference, field_path = file["resourceFieldRef"], f"{path}.resourceFieldRef"
+            validate_resource_field_ref(reference, field_path, errors, needs_container=True)
         else:
-            causes.required(at, "one of fieldRef and resourceFieldRef is required")
-        check_mode(item, "mode", at, causes)
+            errors.required(path, "one of fieldRef and resourceFieldRef is required")
+        validate_file_mode(file, "mode", path, errors)
 
 
-def _check_projected(source: Object, at: str, causes: FieldErrors) -> None:
-    """Check a volume with the files of several sources."""
-    check_mode(source, "defaultMode", at, causes)
+def _validate_projected(source: ProjectedVolumeSource, path: str, errors: FieldErrors) -> None:
+    """Validate the sources of a projected volume, and that their file paths are unique."""
+    validate_file_mode(source, "defaultMode", path, errors)
     paths: set[str] = set()
-    for number, part in enumerate(source["sources"] or ()):
-        field = f"{at}.sources[{number}]"
-        if len(part) > 1:
-            causes.forbidden(field, "may not specify more than 1 volume type per source")
+    for index, projection in enumerate(source["sources"] or ()):
+        projection_path = f"{path}.sources[{index}]"
+        if len(projection) > 1:
+            errors.forbidden(projection_path, "may not specify more than 1 volume type per source")
         for name in ("secret", "configMap"):
-            if name in part:
-                _check_config(part[name], f"{field}.{name}", causes)
-        if "downwardAPI" in part:
-            _check_pod_fields(part["downwardAPI"], f"{field}.downwardAPI", causes)
-        if "serviceAccountToken" in part:
-            _check_token(part["serviceAccountToken"], at, field, causes)
-        for content in part.values():
-            for item in content.get("items", ()):
-                if item["path"] in paths:
-                    title = content.get("name", item["path"])
-                    causes.invalid(at, title, "conflicting duplicate paths")
-                paths.add(item["path"])
+            if name in projection:
+                _validate_named_source(projection[name], f"{projection_path}.{name}", errors)
+        if "downwardAPI" in projection:
+            _validate_downward_api(
+                projection["downwardAPI"], f"{projection_path}.downwardAPI", errors
+            )
+        if "serviceAccountToken" in projection:
+            _validate_token_projection(
+                projection["serviceAccountToken"], path, projection_path, errors
+            )
+        for content in cast(Object, projection).values():
+            for file in content.get("items", ()):
+                if file["path"] in paths:
+                    source_name = content.get("name", file["path"])
+                    errors.invalid(path, source_name, "conflicting duplicate paths")
+                paths.add(file["path"])
 
 
-def _check_token(token: Object, at: str, field: str, causes: FieldErrors) -> None:
-    duration_s, place = token["expirationSeconds"], f"{field}.serviceAccountToken.expirationSeconds"
-    if duration_s < _TOKEN_S_MIN:
-        causes.invalid(place, duration_s, "may not specify a duration less than 10 minutes")
-    elif duration_s > _TOKEN_S_MAX:
-        causes.invalid(place, duration_s, "may not specify a duration larger than 2^32 seconds")
+def _validate_token_projection(
+    token: ServiceAccountTokenProjection, path: str, projection_path: str, errors: FieldErrors
+) -> None:
+    expiration_s, expiration_path = (
+        token["expirationSeconds"],
+        f"{projection_path}.serviceAccountToken.expirationSeconds",
+    )
+    if expiration_s < _TOKEN_EXPIRATION_S_MIN:
+        errors.invalid(
+            expiration_path, expiration_s, "may not specify a duration less than 10 minutes"
+        )
+    elif expiration_s > _TOKEN_EXPIRATION_S_MAX:
+        errors.invalid(
+            expiration_path, expiration_s, "may not specify a duration larger than 2^32 seconds"
+        )
     if token["path"]:
-        check_file_path(token["path"], f"{at}.path", causes)
+        validate_volume_file_path(token["path"], f"{path}.path", errors)
     else:
-        causes.required(f"{at}.path")
+        errors.required(f"{path}.path")
 
 
-def _check_ephemeral(source: Object, at: str, causes: FieldErrors) -> None:
-    """Check a volume that is created for the pod."""
-    template, field = source.get("volumeClaimTemplate"), f"{at}.volumeClaimTemplate"
+def _validate_ephemeral(source: EphemeralVolumeSource, path: str, errors: FieldErrors) -> None:
+    """Validate the `volumeClaimTemplate` of a generic ephemeral volume."""
+    template, field_path = source.get("volumeClaimTemplate"), f"{path}.volumeClaimTemplate"
     if template is None:
-        causes.required(field)
+        errors.required(field_path)
         return
     labels = template.get("metadata", {}).get("labels")
-    check_labels(labels, f"{field}.metadata.labels", causes)
-    check_claim_spec(template["spec"], f"{field}.spec", causes)
+    validate_labels(labels, f"{field_path}.metadata.labels", errors)
+    validate_claim_spec(template["spec"], f"{field_path}.spec", errors)
 
 
-def _check_image(source: Object, at: str, causes: FieldErrors) -> None:
+def _validate_image(source: ImageVolumeSource, path: str, errors: FieldErrors) -> None:
     if not source.get("reference"):
-        causes.required(f"{at}.reference")
-    check_choice(source["pullPolicy"], PULL_POLICIES, f"{at}.pullPolicy", causes)
+        errors.required(f"{path}.reference")
+    validate_enum(source["pullPolicy"], PULL_POLICIES, f"{path}.pullPolicy", errors)
 
 
-_CHECKS: Final[dict[str, Callable[[dict[str, Any], str, FieldErrors], None]]] = {
-    "emptyDir": _check_empty,
-    "secret": _check_secret,
-    "configMap": _check_config,
-    "downwardAPI": _check_pod_fields,
-    "projected": _check_projected,
-    "ephemeral": _check_ephemeral,
-    "image": _check_image,
+_VALIDATORS: Final[dict[str, SourceValidator]] = {
+    "emptyDir": _validate_empty_dir,
+    "secret": _validate_secret,
+    "configMap": _validate_named_source,
+    "downwardAPI": _validate_downward_api,
+    "projected": _validate_projected,
+    "ephemeral": _validate_ephemeral,
+    "image": _validate_image,
 }

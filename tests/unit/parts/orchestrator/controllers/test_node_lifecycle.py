@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.node_lifecycle.orphaned_pods import W
 from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_taints
 from decube.parts.orchestrator.controllers.node_zones import Decision, Health, Zones
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Plan, Remove
-from decube.parts.orchestrator.registry.strategies.core.nodes import keep_pods_away
+from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -68,14 +68,14 @@ def test_taints_follow_the_conditions() -> None:
 
 def test_a_new_node_gets_no_pods_yet() -> None:
     sent: Object = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
-    new = keep_pods_away(sent)
+    new = with_not_ready_taint(sent)
     assert [one["key"] for one in new["spec"]["taints"]] == ["a", "node.kubernetes.io/not-ready"]
-    assert keep_pods_away(new) == new
+    assert with_not_ready_taint(new) == new
     for wrong in ({"spec": "x"}, {"spec": {"taints": "a"}}):
-        assert keep_pods_away(wrong) == wrong
+        assert with_not_ready_taint(wrong) == wrong
     ready: Object = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-    assert keep_pods_away(ready) == ready
-    assert keep_pods_away({"status": {"conditions": "x"}})["spec"]["taints"]
+    assert with_not_ready_taint(ready) == ready
+    assert with_not_ready_taint({"status": {"conditions": "x"}})["spec"]["taints"]
 
 
 def test_pods_leave_after_the_time_that_they_tolerate() -> None:

@@ -11,9 +11,9 @@ from urllib.parse import parse_qs, quote, urlsplit
 import re2
 from cel_expr_python import cel
 from cel_expr_python.ext import ext_lists, ext_optional, ext_strings
-from decube.parts.orchestrator.registry.custom.schema.string_formats import readable_by
 
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.registry.custom.schema.string_formats import readable_by
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
@@ -126,7 +126,7 @@ _VERSION: Final = re.compile(rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(?:-({_WORDS}))?(
 _FORMATS: Final[dict[str, Callable[[str], str]]] = {
     "dns1123Label": formats.dns_label,
     "dns1123Subdomain": formats.subdomain,
-    "dns1035Label": formats.service_label,
+    "dns1035Label": formats.dns_1035_label,
     "qualifiedName": formats.qualified_name,
     "labelValue": formats.label_value,
 }

@@ -1,1 +1,1 @@
-"""What is special about each kind: defaults, checks, and fields that cannot change."""
+"""The strategy of each built-in kind, by API group: defaults, validation and immutable fields."""

@@ -5,80 +5,87 @@ from __future__ import annotations
 import ipaddress
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import IPAddress, ServiceCIDR
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Data, Strategy
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import check_cidr, check_form, ip_fault
+from decube.parts.orchestrator.validation.values import ip_error, validate_cidr, validate_format
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_PARENT: Final = "spec.parentRef"
-_RANGES: Final = "spec.cidrs"
-_RANGES_MAX: Final = 2
-
-
-def _name_fault(text: str) -> str:
-    """Return what is wrong with the name of an IPAddress, which is the address itself."""
-    if fault := ip_fault(text):
-        return fault
-    usual = str(ipaddress.ip_address(text))
-    return "" if usual == text else f'must be in canonical form ("{usual}")'
+_PARENT_REF: Final = "spec.parentRef"
+_CIDRS: Final = "spec.cidrs"
+_CIDRS_MAX: Final = 2
 
 
-class IPAddresses(Data):
-    """An address that belongs to another object."""
+def _ip_address_name_error(name: str) -> str:
+    """Return the error message for an IPAddress's name, which must be a canonical IP address."""
+    if problem := ip_error(name):
+        return problem
+    canonical_form = str(ipaddress.ip_address(name))
+    return "" if canonical_form == name else f'must be in canonical form ("{canonical_form}")'
 
-    validate_name: Callable[[str], str] = staticmethod(_name_fault)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check what the address belongs to. The core group has no name."""
-        parent = item["spec"].get("parentRef")
+class IPAddressStrategy(StatuslessStrategy[IPAddress]):
+    """The strategy of IPAddresses, which record the owner of an allocated address."""
+
+    validate_name: Callable[[str], str] = staticmethod(_ip_address_name_error)
+
+    def validate(self, address: IPAddress, errors: FieldErrors) -> None:
+        """Validate `spec.parentRef`. An empty group is the core group."""
+        parent = address["spec"].get("parentRef")
         if parent is None:
-            causes.required(_PARENT)
+            errors.required(_PARENT_REF)
             return
         if parent.get("group"):
-            check_form(parent["group"], formats.subdomain, f"{_PARENT}.group", causes)
+            validate_format(parent["group"], formats.subdomain, f"{_PARENT_REF}.group", errors)
         for name in ("resource", "name", "namespace"):
             if parent.get(name):
-                check_form(parent[name], formats.path_segment, f"{_PARENT}.{name}", causes)
+                validate_format(parent[name], formats.path_segment, f"{_PARENT_REF}.{name}", errors)
             elif name != "namespace":
-                causes.required(f"{_PARENT}.{name}")
+                errors.required(f"{_PARENT_REF}.{name}")
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that the address still belongs to the same object."""
-        parent = item["spec"].get("parentRef")
-        if parent != before["spec"].get("parentRef"):
-            causes.invalid(_PARENT, parent, IMMUTABLE)
+    def validate_transition(self, address: IPAddress, old: IPAddress, errors: FieldErrors) -> None:
+        """Validate that `spec.parentRef` is unchanged."""
+        parent = address["spec"].get("parentRef")
+        if parent != old["spec"].get("parentRef"):
+            errors.invalid(_PARENT_REF, parent, IMMUTABLE)
 
 
-class ServiceCIDRs(Strategy):
-    """Ranges of addresses, at most one for each version of the protocol."""
+class ServiceCIDRStrategy(Strategy[ServiceCIDR]):
+    """The strategy of ServiceCIDRs, the ranges from which cluster IPs are allocated."""
 
     has_generation = False
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the ranges."""
-        ranges = item["spec"].get("cidrs") or []
-        if not ranges:
-            causes.required(_RANGES, "at least one CIDR required")
-        elif len(ranges) > _RANGES_MAX:
-            causes.invalid(_RANGES, item["spec"], f"may only hold up to {_RANGES_MAX} values")
+    def validate(self, service_cidr: ServiceCIDR, errors: FieldErrors) -> None:
+        """Validate that `spec.cidrs` has one or two valid CIDRs, at most one per IP family."""
+        cidrs = service_cidr["spec"].get("cidrs") or []
+        if not cidrs:
+            errors.required(_CIDRS, "at least one CIDR required")
+        elif len(cidrs) > _CIDRS_MAX:
+            errors.invalid(_CIDRS, service_cidr["spec"], f"may only hold up to {_CIDRS_MAX} values")
         else:
-            for number, text in enumerate(ranges):
-                check_cidr(text, f"{_RANGES}[{number}]", causes)
-            if len({":" in text for text in ranges}) < len(ranges):
-                text = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and "
-                causes.invalid(_RANGES, ranges, f"{text}2001:db8::/64")
+            for index, cidr in enumerate(cidrs):
+                validate_cidr(cidr, f"{_CIDRS}[{index}]", errors)
+            if len({":" in cidr for cidr in cidrs}) < len(cidrs):
+                detail = (
+                    "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and "
+                )
+                errors.invalid(_CIDRS, cidrs, f"{detail}2001:db8::/64")
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that the ranges stay. The second one can be added later."""
-        ranges, old = item["spec"].get("cidrs") or [], before["spec"].get("cidrs") or []
-        if len(ranges) < len(old):
-            causes.invalid(_RANGES, ranges, IMMUTABLE)
-        for number, (text, kept) in enumerate(zip(ranges, old, strict=False)):
-            if text != kept:
-                causes.invalid(f"{_RANGES}[{number}]", text, IMMUTABLE)
+    def validate_transition(
+        self, service_cidr: ServiceCIDR, old: ServiceCIDR, errors: FieldErrors
+    ) -> None:
+        """Validate that the existing CIDRs are unchanged. A second one may be added."""
+        cidrs, old_cidrs = (
+            service_cidr["spec"].get("cidrs") or [],
+            old["spec"].get("cidrs") or [],
+        )
+        if len(cidrs) < len(old_cidrs):
+            errors.invalid(_CIDRS, cidrs, IMMUTABLE)
+        for index, (cidr, old_cidr) in enumerate(zip(cidrs, old_cidrs, strict=False)):
+            if cidr != old_cidr:
+                errors.invalid(f"{_CIDRS}[{index}]", cidr, IMMUTABLE)

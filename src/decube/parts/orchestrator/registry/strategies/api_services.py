@@ -1,10 +1,11 @@
-"""APIServices. Requests are never passed on to other servers, and the status of each says that."""
+"""The group `apiregistration.k8s.io`. There is no aggregation layer: no request is proxied."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
-from decube.parts.orchestrator.registry.strategies.base import Described
+from decube.parts.orchestrator.model.api import APIService, APIServiceCondition, APIServiceStatus
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
@@ -13,71 +14,72 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
 
-_NOT_PASSED_ON: Final = (
+_NOT_PROXIED: Final = (
     "DeCube passes no requests on to the server of an APIService: only built-in kinds, "
     "metrics.k8s.io and CustomResourceDefinitions are served"
 )
 
 
-class ApiServices(Described):
-    """The groups and versions of the API."""
+class APIServiceStrategy(Strategy[APIService]):
+    """The strategy of APIServices. One that points to a Service is stored, but never available."""
 
+    status_updates_metadata = True
     has_generation = False
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def set_defaults(self, item: Object) -> None:
-        """Use the port of HTTPS."""
-        if "service" in item["spec"]:
-            item["spec"]["service"].setdefault("port", 443)
+    def set_defaults(self, api_service: APIService) -> None:
+        """Default the port of the Service to 443."""
+        if "service" in api_service["spec"]:
+            api_service["spec"]["service"].setdefault("port", 443)
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Say whether the group is served."""
-        item["status"] = _status(item)
+    def prepare_for_create(self, api_service: APIService) -> None:
+        """Set the `Available` condition."""
+        api_service["status"] = _status(api_service)
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Keep the status while it is true."""
-        is_same = ("service" in item["spec"]) == ("service" in before["spec"])
-        item["status"] = before.get("status", {}) if is_same else _status(item)
+    def prepare_for_update(self, api_service: APIService, old: APIService) -> None:
+        """Keep the status, unless `spec.service` was added or removed."""
+        is_same = ("service" in api_service["spec"]) == ("service" in old["spec"])
+        api_service["status"] = old.get("status", {}) if is_same else _status(api_service)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check that the name is that of the group and version."""
-        name, spec = item["metadata"].get("name", ""), item["spec"]
-        wanted = f"{spec.get('version', '')}.{spec.get('group', '')}"
-        if name != wanted:
-            causes.invalid(
-                "metadata.name", name, f'must be `spec.version+"."+spec.group`: "{wanted}"'
+    def validate(self, api_service: APIService, errors: FieldErrors) -> None:
+        """Validate that the name is `VERSION.GROUP`."""
+        name, spec = api_service["metadata"].get("name", ""), api_service["spec"]
+        expected = f"{spec.get('version', '')}.{spec.get('group', '')}"
+        if name != expected:
+            errors.invalid(
+                "metadata.name", name, f'must be `spec.version+"."+spec.group`: "{expected}"'
             )
 
-    def warnings_on_create(self, item: Object) -> tuple[str, ...]:
-        """Say that another server gets no requests."""
-        return (_NOT_PASSED_ON,) if "service" in item["spec"] else ()
+    def warnings_on_create(self, api_service: APIService) -> tuple[str, ...]:
+        """Warn that requests are not proxied to `spec.service`."""
+        return (_NOT_PROXIED,) if "service" in api_service["spec"] else ()
 
 
-def local_service(group: str, version: str, now: str) -> Object:
-    """Return the APIService of a built-in group, in its stored form."""
+def local_api_service(group: str, version: str, now: str) -> Object:
+    """Return the APIService of a built-in group version, in its stored form."""
     spec = {
         "group": group,
         "version": version,
         "groupPriorityMinimum": 17000,
         "versionPriority": 15,
     }
-    item = {
+    api_service = {
         "kind": "APIService",
         "apiVersion": "apiregistration.k8s.io/v1",
         "metadata": {"name": f"{version}.{group}", "creationTimestamp": now},
         "spec": {name: value for name, value in spec.items() if value},
     }
-    return {**item, "status": _status(item)}
+    return {**api_service, "status": _status(cast(APIService, api_service))}
 
 
-def _status(item: Object) -> Object:
+def _status(api_service: APIService) -> APIServiceStatus:
     status, reason, message = "True", "Local", "Local APIServices are always available"
-    if "service" in item["spec"]:
-        status, reason, message = "False", "NotSupported", _NOT_PASSED_ON
-    condition = {
+    if "service" in api_service["spec"]:
+        status, reason, message = "False", "NotSupported", _NOT_PROXIED
+    condition: APIServiceCondition = {
         "type": "Available",
         "status": status,
-        "lastTransitionTime": item["metadata"]["creationTimestamp"],
+        "lastTransitionTime": api_service["metadata"]["creationTimestamp"],
         "reason": reason,
         "message": message,
     }

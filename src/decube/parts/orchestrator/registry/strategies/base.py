@@ -1,129 +1,142 @@
-"""The rules of a kind without special ones, and what others override."""
+"""The interface between the generic registry and the behaviour of a single kind."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Generic, cast
 
+from typing_extensions import TypeVar
+
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.schema.reading import Unknown, reader_of
 from decube.parts.orchestrator.model.schema.types import fields_of, type_of
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from decube.access.users import User
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
+
+ObjectT = TypeVar("ObjectT", default=Any)
 
 
-class Strategy:
-    """The rules of a kind. All methods may modify the object, except those named `check`.
+class Strategy(Generic[ObjectT]):
+    """The behaviour of a kind on writes, like `RESTCreateStrategy` and `RESTUpdateStrategy`.
 
-    `has_generation`: changes of everything but metadata and status are counted.
-    `status_updates_metadata`: an update of the status can change labels and annotations too.
-    `status_bumps_generation`: changes of the status are counted as well.
-    `finalizer`: what a deleted object gets, so that its controller can clean up.
-    `orphans_by_default`: what a deleted object owns stays if the client does not say it.
+    The registry calls `set_defaults`, then one `prepare_for_*` method, then the matching
+    `validate_*` method. The first two modify the new object in place. This base class suits a kind
+    with a spec, a status subresource and no validation.
     """
 
     has_generation = True
-    status_updates_metadata = False
+    """Whether changes outside `metadata` and `status` increment `metadata.generation`."""
     status_bumps_generation = False
+    """Whether changes of `status` increment it too."""
+    status_updates_metadata = False
+    """Whether a write to the status subresource may change labels and annotations."""
     finalizer = ""
+    """The finalizer that is added on deletion, so that the kind's controller can clean up."""
     orphans_by_default = False
+    """Whether the default `propagationPolicy` of a deletion is `Orphan`."""
     validate_name: Callable[[str], str] = staticmethod(formats.subdomain)
+    """Returns the error message for `metadata.name`, "" if it is valid."""
 
-    def set_defaults(self, item: Object) -> None:
+    def set_defaults(self, obj: ObjectT, /) -> None:
         """Set the defaults of an object that a client sent."""
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Remove or set what a new object cannot have otherwise."""
-        if "status" in item:
-            item["status"] = empty_status(item["apiVersion"], item["kind"])
+    def prepare_for_create(self, obj: ObjectT, /) -> None:
+        """Reset the fields that a client may not set on create: by default, the status."""
+        fields = cast(Object, obj)
+        if "status" in fields:
+            fields["status"] = _empty_status(fields["apiVersion"], fields["kind"])
 
-    def set_creator(self, item: Object, user: User) -> None:
-        """Note who creates an object, if the kind has that."""
+    def set_creator(self, obj: ObjectT, user: User, /) -> None:
+        """Record the requesting user in a new object, if the kind has fields for that."""
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Keep what an update cannot change. The status has an URL of its own."""
-        keep(item, before, "status")
+    def prepare_for_update(self, obj: ObjectT, old: ObjectT, /) -> None:
+        """Restore the fields that an update may not change: by default, the status."""
+        copy_field(cast(Object, obj), cast(Object, old), "status")
 
-    def prepare_for_subresource_update(self, item: Object, before: Object, part: str) -> None:  # noqa: ARG002
-        """Keep what an update by another URL of the object, such as `finalize`, cannot change."""
-        self.prepare_for_update(item, before)
+    def prepare_for_subresource_update(
+        self, obj: ObjectT, old: ObjectT, _subresource: str, /
+    ) -> None:
+        """Restore the fields that a subresource such as `finalize` may not change."""
+        self.prepare_for_update(obj, old)
 
-    def prepare_for_status_update(self, item: Object, before: Object) -> None:
-        """Keep everything but the status, and metadata if it can change with it."""
-        status, metadata = item.get("status"), item["metadata"]
+    def prepare_for_status_update(self, obj: ObjectT, old: ObjectT, /) -> None:
+        """Restore everything except the status and, if allowed, the metadata."""
+        fields, old_fields = cast(Object, obj), cast(Object, old)
+        status, metadata = fields.get("status"), fields["metadata"]
         if not self.status_updates_metadata:
-            metadata = {**before["metadata"], "managedFields": metadata.get("managedFields")}
-        item.clear()
-        item.update({**before, "metadata": metadata, "status": status or {}})
+            metadata = {**old_fields["metadata"], "managedFields": metadata.get("managedFields")}
+        fields.clear()
+        fields.update({**old_fields, "metadata": metadata, "status": status or {}})
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check an object."""
+    def validate(self, obj: ObjectT, errors: FieldErrors, /) -> None:
+        """Validate an object, on both create and update."""
 
-    def validate_create(self, item: Object, causes: FieldErrors) -> None:
-        """Check a new object."""
-        self.validate(item, causes)
+    def validate_create(self, obj: ObjectT, errors: FieldErrors, /) -> None:
+        """Validate a new object."""
+        self.validate(obj, errors)
 
-    def validate_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check a changed object."""
-        self.validate(item, causes)
-        self.validate_transition(item, before, causes)
+    def validate_update(self, obj: ObjectT, old: ObjectT, errors: FieldErrors, /) -> None:
+        """Validate an updated object, and its transition from the stored one."""
+        self.validate(obj, errors)
+        self.validate_transition(obj, old, errors)
 
     def validate_subresource_update(
-        self, item: Object, before: Object, part: str, causes: FieldErrors
-    ) -> None:  # noqa: ARG002
-        """Check a change by another URL of the object."""
-        self.validate_update(item, before, causes)
+        self, obj: ObjectT, old: ObjectT, _subresource: str, errors: FieldErrors, /
+    ) -> None:
+        """Validate an update through a subresource other than `status`."""
+        self.validate_update(obj, old, errors)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check a change of an object that is valid by itself."""
+    def validate_transition(self, obj: ObjectT, old: ObjectT, errors: FieldErrors, /) -> None:
+        """Validate the rules that compare an object with the stored one, such as immutability."""
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check a change of the status."""
+    def validate_status_update(self, obj: ObjectT, old: ObjectT, errors: FieldErrors, /) -> None:
+        """Validate an update through the status subresource."""
 
-    def warnings_on_create(self, item: Object) -> tuple[str, ...]:  # noqa: ARG002
-        """Return what the client of a new object should know."""
+    def warnings_on_create(self, _obj: ObjectT, /) -> tuple[str, ...]:
+        """Return the warnings for the client that creates an object."""
         return ()
 
-    def grace_period_s(self, item: Object, wanted_s: int | None) -> int:  # noqa: ARG002
-        """Return how long a deleted object stays, so that its agent can stop it."""
+    def grace_period_s(self, _obj: ObjectT, _requested_s: int | None, /) -> int:
+        """Return the grace period of a deletion, like `CheckGracefulDelete`. 0 deletes at once."""
         return 0
 
 
-class Data(Strategy):
-    """A kind without spec and status."""
+class StatuslessStrategy(Strategy[ObjectT]):
+    """The base strategy of kinds without a status, such as ConfigMap."""
 
     has_generation = False
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Change nothing."""
+    def prepare_for_create(self, obj: ObjectT, /) -> None:
+        """Do nothing: there is no status to reset."""
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Change nothing."""
-
-
-def empty_status(api_version: str, kind: str) -> Object:
-    """Return the status of a new object: its fields that are never omitted."""
-    empty = reader_of(fields_of(type_of(api_version, kind))["status"].type)({}, Unknown())
-    return dict(empty)
+    def prepare_for_update(self, obj: ObjectT, old: ObjectT, /) -> None:
+        """Do nothing: there is no status to restore."""
 
 
-def keep(item: Object, before: Object, name: str) -> None:
-    """Set a field as it was."""
-    if name in before:
-        item[name] = before[name]
+class CoreStrategy(Strategy[ObjectT]):
+    """The base strategy of core kinds with a status, such as Node, Pod and Service."""
+
+    has_generation = False
+
+    def prepare_for_status_update(self, obj: ObjectT, old: ObjectT, /) -> None:
+        """Restore the spec and the owner references. Other metadata may change with the status."""
+        fields, old_fields = cast(Object, obj), cast(Object, old)
+        copy_field(fields, old_fields, "spec")
+        copy_field(fields["metadata"], old_fields["metadata"], "ownerReferences")
+
+
+def copy_field(target: Mapping[str, object], source: Mapping[str, object], field: str) -> None:
+    """Copy a field from `source` to `target`, or remove it if `source` does not have it."""
+    if field in source:
+        cast(Object, target)[field] = source[field]
     else:
-        item.pop(name, None)
+        cast(Object, target).pop(field, None)
 
 
-class Described(Strategy):
-    """A kind whose status can be written together with metadata."""
-
-    status_updates_metadata = True
-
-
-PLAIN: Final = Strategy()
-DESCRIBED: Final = Described()
+def _empty_status(api_version: str, kind: str) -> Object:
+    """Return the zero value of a kind's status: the fields without `omitempty`."""
+    return dict(reader_of(fields_of(type_of(api_version, kind))["status"].type)({}, Unknown()))

@@ -1,12 +1,17 @@
-"""The rules of requests for certificates, which are approved before they are signed."""
+"""The group `certificates.k8s.io`: CertificateSigningRequests and ClusterTrustBundles."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.users import groups_of_user
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.registry.strategies.base import Described, keep
+from decube.parts.orchestrator.model.api import (
+    CertificateSigningRequest,
+    CertificateSigningRequestCondition,
+    CertificateSigningRequestSpec,
+)
+from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_field
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.certificate_requests import (
     CLIENT_SIGNER,
@@ -20,59 +25,70 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
 
-_REQUESTER: Final = frozenset({"username", "uid", "groups", "extra"})
+_REQUESTER_FIELDS: Final = frozenset({"username", "uid", "groups", "extra"})
 _DECISIONS: Final = ("Approved", "Denied")
 
 
-class CertificateSigningRequests(Described):
-    """A request whose conditions have an URL of their own, for those who approve it."""
+class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
+    """The strategy of CSRs. Approvers write the `approval` subresource, signers the status."""
 
+    status_updates_metadata = True
     has_generation = False
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def set_creator(self, item: Object, user: User) -> None:
-        """Set who asks for the certificate. Clients cannot choose it."""
-        spec = {name: value for name, value in item["spec"].items() if name not in _REQUESTER}
+    def set_creator(self, csr: CertificateSigningRequest, user: User) -> None:
+        """Record the requesting user in the spec, overwriting what the client sent."""
+        spec: Object = {
+            name: value for name, value in csr["spec"].items() if name not in _REQUESTER_FIELDS
+        }
         spec |= {"username": user.name, "groups": list(groups_of_user(user.groups))}
         if user.uid:
             spec["uid"] = user.uid
         if user.extra:
             spec["extra"] = {name: list(values) for name, values in user.extra}
-        item["spec"] = spec
+        csr["spec"] = cast(CertificateSigningRequestSpec, spec)
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Keep everything but metadata."""
-        super().prepare_for_update(item, before)
-        keep(item, before, "spec")
+    def prepare_for_update(
+        self, csr: CertificateSigningRequest, old: CertificateSigningRequest
+    ) -> None:
+        """Restore the spec and the status: only metadata may change."""
+        super().prepare_for_update(csr, old)
+        copy_field(csr, old, "spec")
 
-    def prepare_for_subresource_update(self, item: Object, before: Object, part: str) -> None:
-        """Change only the conditions."""
-        conditions = item.get("status", {}).get("conditions")
-        super().prepare_for_subresource_update(item, before, part)
+    def prepare_for_subresource_update(
+        self, csr: CertificateSigningRequest, old: CertificateSigningRequest, subresource: str
+    ) -> None:
+        """Let the `approval` subresource change only `status.conditions`."""
+        conditions = csr.get("status", {}).get("conditions")
+        super().prepare_for_subresource_update(csr, old, subresource)
         if conditions is not None:
-            item["status"] = {**before.get("status", {}), "conditions": conditions}
+            csr["status"] = {**old.get("status", {}), "conditions": conditions}
 
-    def validate_create(self, item: Object, causes: FieldErrors) -> None:
-        """Check what this server will sign itself."""
-        super().validate_create(item, causes)
-        if item["spec"].get("signerName") == CLIENT_SIGNER:
+    def validate_create(self, csr: CertificateSigningRequest, errors: FieldErrors) -> None:
+        """Validate `spec.request` if it is for the built-in signer of client certificates."""
+        super().validate_create(csr, errors)
+        if csr["spec"].get("signerName") == CLIENT_SIGNER:
             try:
-                parse_client_csr(item["spec"]["request"])
+                parse_client_csr(csr["spec"]["request"])
             except Invalid as error:
-                causes.forbidden("spec.request", error.message)
+                errors.forbidden("spec.request", error.message)
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that a signer does not decide, and does not replace a certificate."""
+    def validate_status_update(
+        self, csr: CertificateSigningRequest, old: CertificateSigningRequest, errors: FieldErrors
+    ) -> None:
+        """Validate that a signer neither approves, denies, nor replaces an issued certificate."""
         for decision in _DECISIONS:
-            if _find(item, decision) != _find(before, decision):
-                text = f'updates may not add, modify or remove a condition of type "{decision}"'
-                causes.forbidden("status.conditions", text)
-        certificate = before.get("status", {}).get("certificate")
-        if certificate and item["status"].get("certificate") != certificate:
-            text = "updates may not modify existing certificate content"
-            causes.forbidden("status.certificate", text)
+            if _conditions_of_type(csr, decision) != _conditions_of_type(old, decision):
+                detail = f'updates may not add, modify or remove a condition of type "{decision}"'
+                errors.forbidden("status.conditions", detail)
+        certificate = old.get("status", {}).get("certificate")
+        if certificate and csr["status"].get("certificate") != certificate:
+            detail = "updates may not modify existing certificate content"
+            errors.forbidden("status.certificate", detail)
 
 
-def _find(item: Object, kind: str) -> list[dict[str, Any]]:
-    conditions = item.get("status", {}).get("conditions") or ()
-    return [condition for condition in conditions if condition["type"] == kind]
+def _conditions_of_type(
+    csr: CertificateSigningRequest, condition_type: str
+) -> list[CertificateSigningRequestCondition]:
+    conditions = csr.get("status", {}).get("conditions") or ()
+    return [condition for condition in conditions if condition["type"] == condition_type]

@@ -9,12 +9,12 @@ from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
 from decube.parts.orchestrator.registry.custom.schema.schema_validation import check_schema
 from decube.parts.orchestrator.registry.strategies.admission.webhooks import (
-    check_client,
-    check_review_versions,
+    validate_client_config,
+    validate_review_versions,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.duplicates import with_repeats
+from decube.parts.orchestrator.validation.values import enumerate_duplicates
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -155,9 +155,9 @@ def _check_conversion(conversion: Object, causes: FieldErrors) -> None:
         text = "required when strategy is set to Webhook"
         causes.required(f"{field}.webhookClientConfig", text)
     else:
-        check_client(client, f"{field}.webhookClientConfig", causes)
+        validate_client_config(client, f"{field}.webhookClientConfig", causes)
     versions = (webhook or {}).get("conversionReviewVersions") or []
-    check_review_versions(versions, f"{field}.conversionReviewVersions", causes)
+    validate_review_versions(versions, f"{field}.conversionReviewVersions", causes)
 
 
 def _check_place(group: str, scope: str, causes: FieldErrors) -> None:
@@ -186,7 +186,7 @@ def _check_versions(versions: list[Object], causes: FieldErrors) -> None:
 def _check_names(names: Object, causes: FieldErrors) -> None:
     for field in ("plural", "singular", "kind", "listKind"):
         name, place = names.get(field, ""), f"spec.names.{field}"
-        fault = formats.service_label(name.lower() if "ind" in field else name)
+        fault = formats.dns_1035_label(name.lower() if "ind" in field else name)
         if not name:
             causes.required(place)
         elif fault and field in ("kind", "listKind"):
@@ -196,7 +196,7 @@ def _check_names(names: Object, causes: FieldErrors) -> None:
             causes.invalid(place, name, fault)
     for field in ("shortNames", "categories"):
         for number, name in enumerate(names.get(field, ())):
-            if fault := formats.service_label(name):
+            if fault := formats.dns_1035_label(name):
                 causes.invalid(f"spec.names.{field}[{number}]", name, fault)
     if names.get("kind") and names["kind"] == names.get("listKind"):
         text = "kind and listKind may not be the same"
@@ -204,7 +204,7 @@ def _check_names(names: Object, causes: FieldErrors) -> None:
 
 
 def _check_version(version: Object, path: str, causes: FieldErrors) -> None:
-    if fault := formats.service_label(version["name"]):
+    if fault := formats.dns_1035_label(version["name"]):
         causes.invalid(f"{path}.name", version["name"], fault)
     if "deprecationWarning" in version and not version.get("deprecated"):
         text = "can only be set for deprecated versions"
@@ -282,7 +282,7 @@ def check_selectable(version: Object, path: str, causes: FieldErrors) -> None:
     """Check the selectable fields of a version."""
     fields = [one.get("jsonPath", "") for one in version.get("selectableFields") or ()]
     schema = version.get("schema", {}).get("openAPIV3Schema") or {}
-    for number, field, is_repeated in with_repeats(fields):
+    for number, field, is_repeated in enumerate_duplicates(fields):
         place = f"{path}[{number}].jsonPath"
         if not field:
             causes.required(place)

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     check_lists,
     check_objects,
 )
-from decube.parts.orchestrator.registry.strategies.base import Strategy, keep
+from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_field
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomType
@@ -38,7 +38,7 @@ class CustomResourceStrategy(Strategy):
     def prepare_for_update(self, item: Object, before: Object) -> None:
         """Keep the status, if it has an URL of its own."""
         if self._custom.has_status:
-            keep(item, before, "status")
+            copy_field(item, before, "status")
 
     def prepare_for_status_update(self, item: Object, before: Object) -> None:
         """Keep everything but the status."""

@@ -1,29 +1,37 @@
-"""Ingresses and their classes. Their controllers are programs of users."""
+"""The group `networking.k8s.io`: Ingresses, NetworkPolicies, IPAddresses and ServiceCIDRs."""
 
 from __future__ import annotations
 
 import re
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import (
+    Ingress,
+    IngressClass,
+)
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Described, Strategy
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    check_form,
-    check_port,
-    check_port_name,
-    ip_fault,
+    ip_error,
+    validate_format,
+    validate_port,
+    validate_port_name,
 )
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import (
+        HTTPIngressPath,
+        IngressBackend,
+        IngressRule,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-OLD_INGRESS_CLASS: Final = "kubernetes.io/ingress.class"
+INGRESS_CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 _PATH_TYPES: Final = frozenset({"Exact", "ImplementationSpecific", "Prefix"})
-_NOT_IN_PATHS: Final = ("//", "/./", "/../", "%2f", "%2F")
-_CONTROLLER: Final = re.compile(r"[^/]+/.+")
-_WILDCARD: Final = (
+_INVALID_PATH_SEQUENCES: Final = ("//", "/./", "/../", "%2f", "%2F")
+_DOMAIN_PREFIXED_PATH: Final = re.compile(r"[^/]+/.+")
+_INVALID_WILDCARD: Final = (
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which "
     "must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric "
     "character (e.g. '*.example.com', regex used for validation is "
@@ -31,118 +39,129 @@ _WILDCARD: Final = (
 )
 
 
-class Ingresses(Described):
-    """Which Services get the requests for hosts and paths."""
+class IngressStrategy(Strategy[Ingress]):
+    """The strategy of Ingresses. DeCube ships no ingress controller."""
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the spec."""
-        spec = item["spec"]
+    status_updates_metadata = True
+
+    def validate(self, ingress: Ingress, errors: FieldErrors) -> None:
+        """Validate the default backend, rules, TLS entries and class name."""
+        spec = ingress["spec"]
         if "defaultBackend" in spec:
-            _check_backend(spec["defaultBackend"], "spec.defaultBackend", causes)
+            _validate_backend(spec["defaultBackend"], "spec.defaultBackend", errors)
         elif not spec.get("rules"):
-            causes.invalid("spec", None, "either `defaultBackend` or `rules` must be specified")
-        for number, rule in enumerate(spec.get("rules", ())):
-            _check_rule(rule, f"spec.rules[{number}]", causes)
-        for number, secured in enumerate(spec.get("tls", ())):
-            at = f"spec.tls[{number}]"
-            for place, host in enumerate(secured.get("hosts", ())):
-                check_form(host, _host_fault, f"{at}.hosts[{place}]", causes)
-            if name := secured.get("secretName"):
-                check_form(name, formats.subdomain, f"{at}.secretName", causes)
+            errors.invalid("spec", None, "either `defaultBackend` or `rules` must be specified")
+        for index, rule in enumerate(spec.get("rules", ())):
+            _validate_ingress_rule(rule, f"spec.rules[{index}]", errors)
+        for index, tls in enumerate(spec.get("tls", ())):
+            tls_path = f"spec.tls[{index}]"
+            for host_index, host in enumerate(tls.get("hosts", ())):
+                validate_format(host, _host_error, f"{tls_path}.hosts[{host_index}]", errors)
+            if name := tls.get("secretName"):
+                validate_format(name, formats.subdomain, f"{tls_path}.secretName", errors)
         if "ingressClassName" in spec:
-            check_form(spec["ingressClassName"], formats.subdomain, "spec.ingressClassName", causes)
+            validate_format(
+                spec["ingressClassName"], formats.subdomain, "spec.ingressClassName", errors
+            )
 
-    def validate_create(self, item: Object, causes: FieldErrors) -> None:
-        """Check also that both ways to name a class agree."""
-        self.validate(item, causes)
-        old = item["metadata"].get("annotations", {}).get(OLD_INGRESS_CLASS)
-        if old is not None and item["spec"].get("ingressClassName", old) != old:
-            text = "must match `ingressClassName` when both are specified"
-            causes.invalid(f"annotations.{OLD_INGRESS_CLASS}", old, text)
+    def validate_create(self, ingress: Ingress, errors: FieldErrors) -> None:
+        """Also validate that the class annotation agrees with `spec.ingressClassName`."""
+        self.validate(ingress, errors)
+        annotation = ingress["metadata"].get("annotations", {}).get(INGRESS_CLASS_ANNOTATION)
+        if (
+            annotation is not None
+            and ingress["spec"].get("ingressClassName", annotation) != annotation
+        ):
+            detail = "must match `ingressClassName` when both are specified"
+            errors.invalid(f"annotations.{INGRESS_CLASS_ANNOTATION}", annotation, detail)
 
 
-class IngressClasses(Strategy):
-    """Which controller serves an Ingress."""
+class IngressClassStrategy(Strategy[IngressClass]):
+    """The strategy of IngressClasses."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Look for parameters outside of namespaces."""
-        parameters = item["spec"].get("parameters")
+    def set_defaults(self, ingress_class: IngressClass) -> None:
+        """Default `spec.parameters.scope` to `Cluster`."""
+        parameters = ingress_class["spec"].get("parameters")
         if parameters is not None and parameters.get("scope") is None:
             parameters["scope"] = "Cluster"
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the name of the controller."""
-        name = item["spec"].get("controller")
+    def validate(self, ingress_class: IngressClass, errors: FieldErrors) -> None:
+        """Validate that `spec.controller` is a domain-prefixed path."""
+        name = ingress_class["spec"].get("controller")
         if not name:
-            causes.required("spec.controller")
-        elif not _CONTROLLER.fullmatch(name):
-            text = 'must be a domain-prefixed path (such as "acme.io/foo")'
-            causes.invalid("spec.controller", name, text)
+            errors.required("spec.controller")
+        elif not _DOMAIN_PREFIXED_PATH.fullmatch(name):
+            detail = 'must be a domain-prefixed path (such as "acme.io/foo")'
+            errors.invalid("spec.controller", name, detail)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that a class keeps its controller."""
-        name = item["spec"].get("controller")
-        if name != before["spec"].get("controller"):
-            causes.invalid("spec.controller", name, IMMUTABLE)
+    def validate_transition(
+        self, ingress_class: IngressClass, old: IngressClass, errors: FieldErrors
+    ) -> None:
+        """Validate that `spec.controller` is unchanged."""
+        name = ingress_class["spec"].get("controller")
+        if name != old["spec"].get("controller"):
+            errors.invalid("spec.controller", name, IMMUTABLE)
 
 
-def _host_fault(host: str) -> str:
+def _host_error(host: str) -> str:
     if "*" not in host:
         return formats.subdomain(host)
-    return "" if host.startswith("*.") and not formats.subdomain(host[2:]) else _WILDCARD
+    return "" if host.startswith("*.") and not formats.subdomain(host[2:]) else _INVALID_WILDCARD
 
 
-def _check_rule(rule: Object, at: str, causes: FieldErrors) -> None:
+def _validate_ingress_rule(rule: IngressRule, path: str, errors: FieldErrors) -> None:
     if host := rule.get("host"):
-        if not ip_fault(host):
-            causes.invalid(f"{at}.host", host, "must be a DNS name, not an IP address")
-        check_form(host, _host_fault, f"{at}.host", causes)
+        if not ip_error(host):
+            errors.invalid(f"{path}.host", host, "must be a DNS name, not an IP address")
+        validate_format(host, _host_error, f"{path}.host", errors)
     if "http" not in rule:
         return
-    paths = rule["http"].get("paths") or ()
-    if not paths:
-        causes.required(f"{at}.http.paths")
-    for number, path in enumerate(paths):
-        _check_path(path, f"{at}.http.paths[{number}]", causes)
+    http_paths = rule["http"].get("paths") or ()
+    if not http_paths:
+        errors.required(f"{path}.http.paths")
+    for index, http_path in enumerate(http_paths):
+        _validate_http_path(http_path, f"{path}.http.paths[{index}]", errors)
 
 
-def _check_path(path: Object, at: str, causes: FieldErrors) -> None:
-    kind, text = path.get("pathType"), path.get("path", "")
-    if kind is None:
-        causes.required(f"{at}.pathType", "pathType must be specified")
+def _validate_http_path(http_path: HTTPIngressPath, path: str, errors: FieldErrors) -> None:
+    path_type, url_path = http_path.get("pathType"), http_path.get("path", "")
+    if path_type is None:
+        errors.required(f"{path}.pathType", "pathType must be specified")
         return
-    is_free = kind == "ImplementationSpecific"
-    if kind not in _PATH_TYPES:
-        causes.unsupported(f"{at}.pathType", kind, _PATH_TYPES)
-    elif not text.startswith("/") and (text or not is_free):
-        causes.invalid(f"{at}.path", text, "must be an absolute path")
-    if kind in _PATH_TYPES and not is_free:
-        for part in (one for one in _NOT_IN_PATHS if one in text):
-            causes.invalid(f"{at}.path", text, f"must not contain '{part}'")
-        for end in (one for one in ("/..", "/.") if text.endswith(one)):
-            causes.invalid(f"{at}.path", text, f"cannot end with '{end}'")
-    _check_backend(path["backend"], f"{at}.backend", causes)
+    is_unrestricted = path_type == "ImplementationSpecific"
+    if path_type not in _PATH_TYPES:
+        errors.unsupported(f"{path}.pathType", path_type, _PATH_TYPES)
+    elif not url_path.startswith("/") and (url_path or not is_unrestricted):
+        errors.invalid(f"{path}.path", url_path, "must be an absolute path")
+    if path_type in _PATH_TYPES and not is_unrestricted:
+        for sequence in _INVALID_PATH_SEQUENCES:
+            if sequence in url_path:
+                errors.invalid(f"{path}.path", url_path, f"must not contain '{sequence}'")
+        for suffix in ("/..", "/."):
+            if url_path.endswith(suffix):
+                errors.invalid(f"{path}.path", url_path, f"cannot end with '{suffix}'")
+    _validate_backend(http_path["backend"], f"{path}.backend", errors)
 
 
-def _check_backend(backend: Object, at: str, causes: FieldErrors) -> None:
+def _validate_backend(backend: IngressBackend, path: str, errors: FieldErrors) -> None:
     service = backend.get("service")
     if service is None:
         if "resource" not in backend:
-            causes.invalid(at, "", "resource or service backend is required")
+            errors.invalid(path, "", "resource or service backend is required")
         return
     if "resource" in backend:
-        causes.invalid(at, "", "cannot set both resource and service backends")
+        errors.invalid(path, "", "cannot set both resource and service backends")
         return
     if service["name"]:
-        check_form(service["name"], formats.dns_label, f"{at}.service.name", causes)
+        validate_format(service["name"], formats.dns_label, f"{path}.service.name", errors)
     else:
-        causes.required(f"{at}.service.name")
-    name, number = service["port"].get("name"), service["port"].get("number")
-    if name and number:
-        causes.invalid(at, "", "cannot set both port name & port number")
+        errors.required(f"{path}.service.name")
+    name, port_number = service["port"].get("name"), service["port"].get("number")
+    if name and port_number:
+        errors.invalid(path, "", "cannot set both port name & port number")
     elif name:
-        check_port_name(name, f"{at}.service.port.name", causes)
-    elif number:
-        check_port(number, f"{at}.service.port.number", causes)
+        validate_port_name(name, f"{path}.service.port.name", errors)
+    elif port_number:
+        validate_port(port_number, f"{path}.service.port.number", errors)
     else:
-        causes.required(at, "port name or number is required")
+        errors.required(path, "port name or number is required")

@@ -3,100 +3,113 @@
 from __future__ import annotations
 
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
+from decube.parts.orchestrator.model.api import (
+    NetworkPolicy,
+)
 from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import Strategy
-from decube.parts.orchestrator.validation.selectors import check_selector
-from decube.parts.orchestrator.validation.values import check_cidr, check_port, check_port_name
+from decube.parts.orchestrator.validation.metadata import validate_label_selector
+from decube.parts.orchestrator.validation.values import (
+    validate_cidr,
+    validate_port,
+    validate_port_name,
+)
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        IPBlock,
+        NetworkPolicyPeer,
+        NetworkPolicyPort,
+    )
 
-_DIRECTIONS: Final = {"Ingress": ("ingress", "from"), "Egress": ("egress", "to")}
+_POLICY_TYPES: Final = frozenset({"Ingress", "Egress"})
+_PEER_FIELDS: Final = {"ingress": "from", "egress": "to"}
 
 
-class NetworkPolicies(Strategy):
-    """Which connections pods may have."""
+class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
+    """The strategy of NetworkPolicies."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the protocols, and the directions that a policy is about."""
-        spec = item["spec"]
-        for name, _ in _DIRECTIONS.values():
-            for rule in spec.get(name, ()):
+    def set_defaults(self, policy: NetworkPolicy) -> None:
+        """Default the ports' `protocol` to TCP, and `policyTypes` from the rules."""
+        spec = policy["spec"]
+        for direction in _PEER_FIELDS:
+            for rule in cast(Object, spec).get(direction, ()):
                 for port in rule.get("ports", ()):
                     port.setdefault("protocol", "TCP")
         if not spec.get("policyTypes"):
             spec["policyTypes"] = ["Ingress", *(["Egress"] if spec.get("egress") else [])]
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the spec."""
-        spec = item["spec"]
-        check_selector(spec.get("podSelector"), "spec.podSelector", causes)
-        for name, peers in _DIRECTIONS.values():
-            for number, rule in enumerate(spec.get(name, ())):
-                at = f"spec.{name}[{number}]"
-                for place, port in enumerate(rule.get("ports", ())):
-                    _check_port(port, f"{at}.ports[{place}]", causes)
-                for place, peer in enumerate(rule.get(peers, ())):
-                    _check_peer(peer, f"{at}.{peers}[{place}]", causes)
+    def validate(self, policy: NetworkPolicy, errors: FieldErrors) -> None:
+        """Validate the pod selector, the ingress and egress rules, and `policyTypes`."""
+        spec = policy["spec"]
+        validate_label_selector(spec.get("podSelector"), "spec.podSelector", errors)
+        for direction, peers in _PEER_FIELDS.items():
+            for index, rule in enumerate(cast(Object, spec).get(direction, ())):
+                rule_path = f"spec.{direction}[{index}]"
+                for position, port in enumerate(rule.get("ports", ())):
+                    _validate_policy_port(port, f"{rule_path}.ports[{position}]", errors)
+                for position, peer in enumerate(rule.get(peers, ())):
+                    _validate_peer(peer, f"{rule_path}.{peers}[{position}]", errors)
         types = spec.get("policyTypes", ())
-        if len(types) > len(_DIRECTIONS):
-            causes.invalid("spec.policyTypes", types, "may not specify more than two policyTypes")
+        if len(types) > len(_POLICY_TYPES):
+            errors.invalid("spec.policyTypes", types, "may not specify more than two policyTypes")
             return
-        for number, one in enumerate(types):
-            if one not in _DIRECTIONS:
-                causes.unsupported(f"spec.policyTypes[{number}]", one, frozenset(_DIRECTIONS))
+        for index, policy_type in enumerate(types):
+            if policy_type not in _POLICY_TYPES:
+                errors.unsupported(f"spec.policyTypes[{index}]", policy_type, _POLICY_TYPES)
 
 
-def _check_port(port: Object, at: str, causes: FieldErrors) -> None:
+def _validate_policy_port(port: NetworkPolicyPort, path: str, errors: FieldErrors) -> None:
     if port.get("protocol", "TCP") not in PROTOCOLS:
-        causes.unsupported(f"{at}.protocol", port["protocol"], ("TCP", "UDP", "SCTP"))
+        errors.unsupported(f"{path}.protocol", port["protocol"], ("TCP", "UDP", "SCTP"))
     first, last = port.get("port"), port.get("endPort")
     if isinstance(first, int):
-        check_port(first, f"{at}.port", causes)
+        validate_port(first, f"{path}.port", errors)
         if last is not None:
             if last < first:
-                text = "must be greater than or equal to `port`"
-                causes.invalid(f"{at}.endPort", last, text)
-            check_port(last, f"{at}.endPort", causes)
+                detail = "must be greater than or equal to `port`"
+                errors.invalid(f"{path}.endPort", last, detail)
+            validate_port(last, f"{path}.endPort", errors)
         return
     if last is not None:
-        missing = "not specified" if first is None else "non-numeric"
-        text = f"may not be specified when `port` is {missing}"
-        causes.invalid(f"{at}.endPort", last, text)
+        state = "not specified" if first is None else "non-numeric"
+        detail = f"may not be specified when `port` is {state}"
+        errors.invalid(f"{path}.endPort", last, detail)
     if first is not None:
-        check_port_name(first, f"{at}.port", causes)
+        validate_port_name(first, f"{path}.port", errors)
 
 
-def _check_peer(peer: Object, at: str, causes: FieldErrors) -> None:
+def _validate_peer(peer: NetworkPolicyPeer, path: str, errors: FieldErrors) -> None:
     for name in ("podSelector", "namespaceSelector"):
-        check_selector(peer.get(name), f"{at}.{name}", causes)
+        validate_label_selector(peer.get(name), f"{path}.{name}", errors)
     block = peer.get("ipBlock")
     if block is not None:
-        _check_block(block, f"{at}.ipBlock", causes)
+        _validate_ip_block(block, f"{path}.ipBlock", errors)
     if not peer:
-        causes.required(at, "must specify a peer")
+        errors.required(path, "must specify a peer")
     elif block is not None and len(peer) > 1:
-        causes.forbidden(at, "may not specify both ipBlock and another peer")
+        errors.forbidden(path, "may not specify both ipBlock and another peer")
 
 
-def _check_block(block: Object, at: str, causes: FieldErrors) -> None:
-    """Check a range of addresses, and that the exceptions are smaller parts of it."""
+def _validate_ip_block(block: IPBlock, path: str, errors: FieldErrors) -> None:
+    """Validate an `ipBlock`: its `cidr`, and that each `except` is a strict subset of it."""
     if not block.get("cidr"):
-        causes.required(f"{at}.cidr")
+        errors.required(f"{path}.cidr")
         return
-    faults = FieldErrors()
-    check_cidr(block["cidr"], f"{at}.cidr", faults)
-    causes += faults
-    for number, text in enumerate(block.get("except", ())):
-        field, own_faults = f"{at}.except[{number}]", FieldErrors()
-        check_cidr(text, field, own_faults)
-        causes += own_faults
-        if faults or own_faults:
+    cidr_errors = FieldErrors()
+    validate_cidr(block["cidr"], f"{path}.cidr", cidr_errors)
+    errors += cidr_errors
+    for index, excepted in enumerate(block.get("except", ())):
+        field_path, except_errors = f"{path}.except[{index}]", FieldErrors()
+        validate_cidr(excepted, field_path, except_errors)
+        errors += except_errors
+        if cidr_errors or except_errors:
             continue
-        whole, part = ip_network(block["cidr"]), ip_network(text)
-        is_inside = part.version == whole.version and part.network_address in whole
-        if not is_inside or part.prefixlen <= whole.prefixlen:
-            causes.invalid(field, text, "must be a strict subset of `cidr`")
+        network, subnet = ip_network(block["cidr"]), ip_network(excepted)
+        is_inside = subnet.version == network.version and subnet.network_address in network
+        if not is_inside or subnet.prefixlen <= network.prefixlen:
+            errors.invalid(field_path, excepted, "must be a strict subset of `cidr`")

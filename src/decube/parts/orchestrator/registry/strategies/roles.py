@@ -1,4 +1,4 @@
-"""Roles and their bindings. Their names can have colons, such as `system:node`."""
+"""The group `rbac.authorization.k8s.io`. Names may contain colons, such as `system:node`."""
 
 from __future__ import annotations
 
@@ -6,112 +6,121 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.kinds import ACTIONS_MAX
 from decube.access.authorization.types import GROUP
+from decube.parts.orchestrator.model.api import ClusterRole, RoleBinding
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.selectors import check_selector
-from decube.parts.orchestrator.validation.values import check_form
+from decube.parts.orchestrator.validation.metadata import validate_label_selector
+from decube.parts.orchestrator.validation.values import validate_format
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from decube.parts.orchestrator.model.api import PolicyRule, Subject
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_SUBJECTS: Final = frozenset({"User", "Group"})
-_OF_RESOURCES: Final = ("apiGroups", "resources", "resourceNames")
+_USER_AND_GROUP: Final = frozenset({"User", "Group"})
+_RESOURCE_FIELDS: Final = ("apiGroups", "resources", "resourceNames")
 
 
-class Roles(Data):
-    """Permissions."""
+class RoleStrategy(StatuslessStrategy[ClusterRole]):
+    """The strategy of ClusterRoles, and of Roles, which have a subset of their fields."""
 
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the rules, and the selectors of a role that collects others."""
-        for number, rule in enumerate(item.get("rules") or ()):
-            _check_rule(rule, f"rules[{number}]", causes, is_namespaced=item["kind"] == "Role")
-        if "aggregationRule" in item:
-            at = "aggregationRule.clusterRoleSelectors"
-            selectors = item["aggregationRule"].get("clusterRoleSelectors") or ()
+    def validate(self, role: ClusterRole, errors: FieldErrors) -> None:
+        """Validate the policy rules and the `aggregationRule`."""
+        for index, rule in enumerate(role.get("rules") or ()):
+            _validate_policy_rule(
+                rule, f"rules[{index}]", errors, is_namespaced=role["kind"] == "Role"
+            )
+        if "aggregationRule" in role:
+            path = "aggregationRule.clusterRoleSelectors"
+            selectors = role["aggregationRule"].get("clusterRoleSelectors") or ()
             if not selectors:
-                text = "at least one clusterRoleSelector required if aggregationRule is non-nil"
-                causes.required(at, text)
-            for number, selector in enumerate(selectors):
-                check_selector(selector, f"{at}[{number}]", causes)
+                detail = "at least one clusterRoleSelector required if aggregationRule is non-nil"
+                errors.required(path, detail)
+            for index, selector in enumerate(selectors):
+                validate_label_selector(selector, f"{path}[{index}]", errors)
 
 
-class RoleBindings(Data):
-    """Who has the permissions of a role."""
+class RoleBindingStrategy(StatuslessStrategy[RoleBinding]):
+    """The strategy of RoleBindings and ClusterRoleBindings, which have the same fields."""
 
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the groups of the role, and of users and groups of users."""
-        if not item["roleRef"].get("apiGroup"):
-            item["roleRef"] = {**item["roleRef"], "apiGroup": GROUP}
-        if item.get("subjects"):
-            item["subjects"] = [
-                {**one, "apiGroup": GROUP}
-                if one["kind"] in _SUBJECTS and not one.get("apiGroup")
-                else one
-                for one in item["subjects"]
+    def set_defaults(self, binding: RoleBinding) -> None:
+        """Default the `apiGroup` of `roleRef`, and of User and Group subjects."""
+        if not binding["roleRef"].get("apiGroup"):
+            binding["roleRef"] = {**binding["roleRef"], "apiGroup": GROUP}
+        if binding.get("subjects"):
+            binding["subjects"] = [
+                {**subject, "apiGroup": GROUP}
+                if subject["kind"] in _USER_AND_GROUP and not subject.get("apiGroup")
+                else subject
+                for subject in binding["subjects"]
             ]
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the role and the subjects."""
-        role, is_namespaced = item["roleRef"], item["kind"] == "RoleBinding"
+    def validate(self, binding: RoleBinding, errors: FieldErrors) -> None:
+        """Validate `roleRef` and the subjects."""
+        role, is_namespaced = binding["roleRef"], binding["kind"] == "RoleBinding"
         if role["apiGroup"] != GROUP:
-            causes.unsupported("roleRef.apiGroup", role["apiGroup"], (GROUP,))
+            errors.unsupported("roleRef.apiGroup", role["apiGroup"], (GROUP,))
         kinds = ("Role", "ClusterRole") if is_namespaced else ("ClusterRole",)
         if role["kind"] not in kinds:
-            causes.unsupported("roleRef.kind", role["kind"], kinds)
+            errors.unsupported("roleRef.kind", role["kind"], kinds)
         if not role["name"]:
-            causes.required("roleRef.name")
-        check_form(role["name"], formats.path_segment, "roleRef.name", causes)
-        for number, subject in enumerate(item.get("subjects") or ()):
-            _check_subject(subject, f"subjects[{number}]", causes, is_namespaced=is_namespaced)
+            errors.required("roleRef.name")
+        validate_format(role["name"], formats.path_segment, "roleRef.name", errors)
+        for index, subject in enumerate(binding.get("subjects") or ()):
+            _validate_subject(subject, f"subjects[{index}]", errors, is_namespaced=is_namespaced)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that a binding keeps its role."""
-        if item["roleRef"] != before["roleRef"]:
-            causes.invalid("roleRef", item["roleRef"], IMMUTABLE)
+    def validate_transition(
+        self, binding: RoleBinding, old: RoleBinding, errors: FieldErrors
+    ) -> None:
+        """Validate that `roleRef` is unchanged."""
+        if binding["roleRef"] != old["roleRef"]:
+            errors.invalid("roleRef", binding["roleRef"], IMMUTABLE)
 
 
-def _check_rule(rule: Object, at: str, causes: FieldErrors, *, is_namespaced: bool) -> None:
+def _validate_policy_rule(
+    rule: PolicyRule, path: str, errors: FieldErrors, *, is_namespaced: bool
+) -> None:
     if not rule.get("verbs"):
-        causes.required(f"{at}.verbs", "verbs must contain at least one value")
+        errors.required(f"{path}.verbs", "verbs must contain at least one value")
     if urls := rule.get("nonResourceURLs"):
-        field = f"{at}.nonResourceURLs"
+        field_path = f"{path}.nonResourceURLs"
         if is_namespaced:
-            causes.invalid(field, urls, "namespaced rules cannot apply to non-resource URLs")
-        if any(rule.get(name) for name in _OF_RESOURCES):
-            text = "rules cannot apply to both regular resources and non-resource URLs"
-            causes.invalid(field, urls, text)
+            errors.invalid(field_path, urls, "namespaced rules cannot apply to non-resource URLs")
+        if any(rule.get(name) for name in _RESOURCE_FIELDS):
+            detail = "rules cannot apply to both regular resources and non-resource URLs"
+            errors.invalid(field_path, urls, detail)
         return
     if not rule.get("apiGroups"):
-        causes.required(f"{at}.apiGroups", "resource rules must supply at least one api group")
+        errors.required(f"{path}.apiGroups", "resource rules must supply at least one api group")
     if not rule.get("resources"):
-        causes.required(f"{at}.resources", "resource rules must supply at least one resource")
+        errors.required(f"{path}.resources", "resource rules must supply at least one resource")
     combinations = 1
-    for name in ("verbs", *_OF_RESOURCES):
+    for name in ("verbs", *_RESOURCE_FIELDS):
         combinations *= len(rule.get(name) or "*")
     if combinations > ACTIONS_MAX:
-        causes.forbidden(at, f"allows more than {ACTIONS_MAX} combinations: write several rules")
+        errors.forbidden(path, f"allows more than {ACTIONS_MAX} combinations: write several rules")
 
 
-def _check_subject(subject: Object, at: str, causes: FieldErrors, *, is_namespaced: bool) -> None:
+def _validate_subject(
+    subject: Subject, path: str, errors: FieldErrors, *, is_namespaced: bool
+) -> None:
     name, kind, group = subject["name"], subject["kind"], subject.get("apiGroup", "")
     if not name:
-        causes.required(f"{at}.name")
+        errors.required(f"{path}.name")
     if kind == "ServiceAccount":
         if name:
-            check_form(name, formats.subdomain, f"{at}.name", causes)
+            validate_format(name, formats.subdomain, f"{path}.name", errors)
         if group:
-            causes.unsupported(f"{at}.apiGroup", group, ("",))
+            errors.unsupported(f"{path}.apiGroup", group, ("",))
         if not is_namespaced and not subject.get("namespace"):
-            causes.required(f"{at}.namespace")
-    elif kind not in _SUBJECTS:
-        causes.unsupported(f"{at}.kind", kind, ("ServiceAccount", "User", "Group"))
+            errors.required(f"{path}.namespace")
+    elif kind not in _USER_AND_GROUP:
+        errors.unsupported(f"{path}.kind", kind, ("ServiceAccount", "User", "Group"))
     elif group != GROUP:
-        causes.unsupported(f"{at}.apiGroup", group, (GROUP,))
+        errors.unsupported(f"{path}.apiGroup", group, (GROUP,))

@@ -1,72 +1,72 @@
-"""StorageClasses, and the CSI drivers that they name."""
+"""The group `storage.k8s.io`: StorageClasses and CSIDrivers."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import CSIDriver, StorageClass
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_CHOICES: Final = {
-    "reclaimPolicy": ("Delete", "Retain"),
-    "volumeBindingMode": ("Immediate", "WaitForFirstConsumer"),
-}
-"""The first one is the default."""
-_GROUP_POLICIES: Final = ("File", "None", "ReadWriteOnceWithFSType")
-_LIFECYCLES: Final = ("Persistent", "Ephemeral")
+_RECLAIM_POLICIES: Final = ("Delete", "Retain")
+_BINDING_MODES: Final = ("Immediate", "WaitForFirstConsumer")
+_FS_GROUP_POLICIES: Final = ("File", "None", "ReadWriteOnceWithFSType")
+_LIFECYCLE_MODES: Final = ("Persistent", "Ephemeral")
 
 
-class StorageClasses(Data):
-    """The rules of StorageClasses."""
+class StorageClassStrategy(StatuslessStrategy[StorageClass]):
+    """The strategy of StorageClasses."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Delete volumes with their claims, and make them at once."""
-        for name, choices in _CHOICES.items():
-            item.setdefault(name, choices[0])
+    def set_defaults(self, storage_class: StorageClass) -> None:
+        """Default `reclaimPolicy` and `volumeBindingMode`."""
+        storage_class.setdefault("reclaimPolicy", "Delete")
+        storage_class.setdefault("volumeBindingMode", "Immediate")
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the provisioner and the choices."""
-        if not item["provisioner"]:
-            causes.required("provisioner")
-        elif fault := formats.qualified_name(item["provisioner"].lower()):
-            causes.invalid("provisioner", item["provisioner"], fault)
-        for name, choices in _CHOICES.items():
-            if item[name] not in choices:
-                causes.unsupported(name, item[name], choices)
+    def validate(self, storage_class: StorageClass, errors: FieldErrors) -> None:
+        """Validate `provisioner`, `reclaimPolicy` and `volumeBindingMode`."""
+        if not storage_class["provisioner"]:
+            errors.required("provisioner")
+        elif problem := formats.qualified_name(storage_class["provisioner"].lower()):
+            errors.invalid("provisioner", storage_class["provisioner"], problem)
+        if (policy := storage_class["reclaimPolicy"]) not in _RECLAIM_POLICIES:
+            errors.unsupported("reclaimPolicy", policy, _RECLAIM_POLICIES)
+        if (mode := storage_class["volumeBindingMode"]) not in _BINDING_MODES:
+            errors.unsupported("volumeBindingMode", mode, _BINDING_MODES)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that the existing volumes of a class still are what it describes."""
-        before = {**before}
-        self.set_defaults(before)
+    def validate_transition(
+        self, storage_class: StorageClass, old: StorageClass, errors: FieldErrors
+    ) -> None:
+        """Validate that the fields that describe existing volumes are unchanged."""
+        old = {**old}
+        self.set_defaults(old)
         for name in ("parameters", "provisioner", "reclaimPolicy"):
-            if item.get(name) != before.get(name):
-                causes.forbidden(name, f"updates to {name} are forbidden.")
-        if item["volumeBindingMode"] != before["volumeBindingMode"]:
-            causes.invalid("volumeBindingMode", item["volumeBindingMode"], IMMUTABLE)
+            if storage_class.get(name) != old.get(name):
+                errors.forbidden(name, f"updates to {name} are forbidden.")
+        if storage_class["volumeBindingMode"] != old["volumeBindingMode"]:
+            errors.invalid("volumeBindingMode", storage_class["volumeBindingMode"], IMMUTABLE)
 
 
-class CsiDrivers(Data):
-    """What a CSI driver needs from the cluster."""
+class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
+    """The strategy of CSIDrivers."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Attach persistent volumes, and nothing else."""
-        spec = item["spec"]
+    def set_defaults(self, driver: CSIDriver) -> None:
+        """Set the defaults of the spec, like `SetDefaults_CSIDriver`."""
+        spec = driver["spec"]
         spec.setdefault("attachRequired", True)
-        spec.setdefault("fsGroupPolicy", _GROUP_POLICIES[-1])
-        spec.setdefault("volumeLifecycleModes", [_LIFECYCLES[0]])
+        spec.setdefault("fsGroupPolicy", "ReadWriteOnceWithFSType")
+        spec.setdefault("volumeLifecycleModes", ["Persistent"])
         for name in ("podInfoOnMount", "requiresRepublish", "seLinuxMount", "storageCapacity"):
             spec.setdefault(name, False)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the choices."""
-        spec = item["spec"]
-        if spec["fsGroupPolicy"] not in _GROUP_POLICIES:
-            causes.unsupported("spec.fsGroupPolicy", spec["fsGroupPolicy"], _GROUP_POLICIES)
+    def validate(self, driver: CSIDriver, errors: FieldErrors) -> None:
+        """Validate `fsGroupPolicy` and `volumeLifecycleModes`."""
+        spec = driver["spec"]
+        if spec["fsGroupPolicy"] not in _FS_GROUP_POLICIES:
+            errors.unsupported("spec.fsGroupPolicy", spec["fsGroupPolicy"], _FS_GROUP_POLICIES)
         for mode in spec["volumeLifecycleModes"]:
-            if mode not in _LIFECYCLES:
-                causes.unsupported("spec.volumeLifecycleModes", mode, _LIFECYCLES)
+            if mode not in _LIFECYCLE_MODES:
+                errors.unsupported("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES)

@@ -8,14 +8,10 @@ from typing import Any
 import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import NAMESPACES, SERVICES, kind_of
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
-from decube.parts.orchestrator.registry.strategies.core.table import CORE_RULES
-
-NAMES = {
-    "Endpoints": "endpoints",
-    "ResourceQuota": "resourcequotas",
-}
+from decube.parts.orchestrator.registry.strategies.all import strategy_of
 
 
 def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
@@ -24,7 +20,7 @@ def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
     sent = {**names, "metadata": {"name": "a", "namespace": "default"}, **fields}
     item = read(sent, type_of("v1", kind), Unknown())
     item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
-    rules, causes = CORE_RULES[NAMES.get(kind, f"{kind.lower()}s")], FieldErrors()
+    rules, causes = strategy_of(kind_of("v1", kind)), FieldErrors()
     rules.set_defaults(item)
     rules.prepare_for_create(item)
     rules.validate_create(item, causes)
@@ -35,7 +31,7 @@ def changed(kind: str, before: dict[str, Any], **spec: object) -> tuple[dict[str
     """Return an object after a change of its spec, and the fields that are wrong."""
     item, causes = deepcopy(before), FieldErrors()
     item["spec"] |= spec
-    rules = CORE_RULES[f"{kind.lower()}s"]
+    rules = strategy_of(kind_of("v1", kind))
     rules.set_defaults(item)
     rules.prepare_for_update(item, before)
     rules.validate_update(item, before, causes)
@@ -59,7 +55,7 @@ def test_a_namespace_has_its_name_as_a_label() -> None:
 
 def test_only_finalize_changes_the_finalizers_of_a_namespace() -> None:
     before, _ = made("Namespace")
-    rules, item = CORE_RULES["namespaces"], {**deepcopy(before), "spec": {}}
+    rules, item = strategy_of(NAMESPACES), {**deepcopy(before), "spec": {}}
     rules.prepare_for_subresource_update(item, before, "finalize")
     assert item["spec"] == {}
     rules.prepare_for_update(item, before)
@@ -72,8 +68,8 @@ def test_a_service_keeps_the_addresses_that_were_reserved() -> None:
     before["spec"]["ports"][0]["nodePort"] = 30080
     sent = {name: value for name, value in before["spec"].items() if "cluster" not in name}
     item = {**before, "spec": {**sent, "ports": [{"port": 80, "targetPort": 8080}]}}
-    CORE_RULES["services"].set_defaults(item)
-    CORE_RULES["services"].prepare_for_update(item, before)
+    strategy_of(SERVICES).set_defaults(item)
+    strategy_of(SERVICES).prepare_for_update(item, before)
     assert item["spec"]["clusterIPs"] == ["10.96.0.5"]
     assert item["spec"]["ports"][0]["nodePort"] == 30080
     _, faults = changed("Service", before, clusterIP="10.96.0.6", clusterIPs=["10.96.0.6"])

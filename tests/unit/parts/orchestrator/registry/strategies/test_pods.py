@@ -9,11 +9,11 @@ import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.reading import Unknown, read
-from decube.parts.orchestrator.registry.strategies.core.pods import Pods
-from decube.parts.orchestrator.validation.images import pull_policy
-from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
+from decube.parts.orchestrator.registry.strategies.core.pods import PodStrategy
+from decube.parts.orchestrator.validation.images import default_pull_policy
+from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_template
 
-PODS = Pods()
+PODS = PodStrategy()
 
 
 def pod(**spec: object) -> dict[str, Any]:
@@ -54,7 +54,7 @@ def test_a_small_pod_is_valid_with_its_defaults() -> None:
     ],
 )
 def test_images_without_a_version_are_always_pulled(image: str, policy: str) -> None:
-    assert pull_policy(image) == policy
+    assert default_pull_policy(image) == policy
 
 
 @pytest.mark.parametrize(
@@ -105,5 +105,5 @@ def test_a_template_is_checked_with_its_place() -> None:
     template = read(template, "core/v1.PodTemplateSpec", Unknown())
     causes = FieldErrors()
     default_pod_spec(template["spec"])
-    check_template(template, "spec.template", causes)
+    validate_pod_template(template, "spec.template", causes)
     assert [cause.field for cause in causes] == ["spec.template.spec.containers[0].name"]

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
-from decube.parts.orchestrator.registry.strategies.ingresses import OLD_INGRESS_CLASS
+from decube.parts.orchestrator.registry.strategies.ingresses import INGRESS_CLASS_ANNOTATION
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -30,7 +30,7 @@ async def choose_storage_class(claim: Object, known: Listers | None) -> None:
 
 async def choose_ingress_class(ingress: Object, known: Listers | None) -> None:
     """Set the class of an Ingress."""
-    if OLD_INGRESS_CLASS not in ingress["metadata"].get("annotations", {}):
+    if INGRESS_CLASS_ANNOTATION not in ingress["metadata"].get("annotations", {}):
         await _choose(ingress["spec"], "ingressClassName", INGRESS_CLASSES, known)
 
 

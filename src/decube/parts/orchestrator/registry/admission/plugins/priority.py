@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, PRIORITY_CLASSES
-from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_VALUES
+from decube.parts.orchestrator.registry.strategies.core.priority_classes import (
+    SYSTEM_PRIORITIES,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -22,12 +24,12 @@ _CLUSTER_CRITICAL: Final = (
 SYSTEM_PRIORITY_CLASSES: Final[tuple[Object, ...]] = (
     {
         "metadata": {"name": "system-node-critical"},
-        "value": SYSTEM_VALUES["system-node-critical"],
+        "value": SYSTEM_PRIORITIES["system-node-critical"],
         "description": _NODE_CRITICAL,
     },
     {
         "metadata": {"name": "system-cluster-critical"},
-        "value": SYSTEM_VALUES["system-cluster-critical"],
+        "value": SYSTEM_PRIORITIES["system-cluster-critical"],
         "description": _CLUSTER_CRITICAL,
     },
 )

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
-from decube.parts.orchestrator.validation.metadata import generated_name
+from decube.parts.orchestrator.validation.metadata import generate_name
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
@@ -58,7 +58,7 @@ def _mount_token(spec: Object) -> None:
     volumes = spec.get("volumes", [])
     names = (volume["name"] for volume in volumes)
     existing = next((name for name in names if name.startswith(_TOKEN_VOLUME)), "")
-    name = existing or generated_name(_TOKEN_VOLUME)
+    name = existing or generate_name(_TOKEN_VOLUME)
     is_used = False
     for container in (*spec.get("initContainers", ()), *(spec["containers"] or ())):
         mounts = container.get("volumeMounts", [])

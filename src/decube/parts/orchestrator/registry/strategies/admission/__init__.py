@@ -1,1 +1,1 @@
-"""The rules of webhooks' configurations, and of admission policies."""
+"""The group `admissionregistration.k8s.io`: webhook configurations and admission policies."""

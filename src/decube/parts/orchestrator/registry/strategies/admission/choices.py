@@ -1,84 +1,92 @@
-"""Which requests a webhook or a policy is for: defaults and checks."""
+"""The fields by which webhooks and policies match requests: rules, selectors, conditions."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.parts.orchestrator.validation.selectors import check_selector
+from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.validation.metadata import validate_label_selector
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _SELECTORS: Final = ("namespaceSelector", "objectSelector")
 _OPERATIONS: Final = frozenset({"*", "CREATE", "UPDATE", "DELETE", "CONNECT"})
 _SCOPES: Final = frozenset({"*", "Cluster", "Namespaced"})
-_POLICIES: Final = frozenset({"Exact", "Equivalent"})
+_MATCH_POLICIES: Final = frozenset({"Exact", "Equivalent"})
 
 
-def default_choice(source: Object, *rules: str) -> None:
-    """Set the defaults of selectors and of lists of rules."""
-    source.setdefault("matchPolicy", "Equivalent")
+def default_match_criteria(criteria: Mapping[str, Any], *rule_fields: str) -> None:
+    """Default `matchPolicy`, the selectors, and the `scope` of the rules in `rule_fields`."""
+    cast(Object, criteria).setdefault("matchPolicy", "Equivalent")
     for name in _SELECTORS:
-        source.setdefault(name, {})
-    for name in rules:
-        for rule in source.get(name) or ():
+        cast(Object, criteria).setdefault(name, {})
+    for name in rule_fields:
+        for rule in criteria.get(name) or ():
             rule.setdefault("scope", "*")
 
 
-def check_choice(source: Object, at: str, causes: FieldErrors) -> None:
-    """Check the selectors and the match policy."""
-    if source.get("matchPolicy", "Exact") not in _POLICIES:
-        causes.unsupported(f"{at}.matchPolicy", source["matchPolicy"], _POLICIES)
+def validate_match_criteria(criteria: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+    """Validate `matchPolicy`, `namespaceSelector` and `objectSelector`."""
+    if criteria.get("matchPolicy", "Exact") not in _MATCH_POLICIES:
+        errors.unsupported(f"{path}.matchPolicy", criteria["matchPolicy"], _MATCH_POLICIES)
     for name in _SELECTORS:
-        check_selector(source.get(name), f"{at}.{name}", causes)
+        validate_label_selector(criteria.get(name), f"{path}.{name}", errors)
 
 
-def check_rule(rule: Object, at: str, causes: FieldErrors) -> None:
-    """Check one rule."""
+def validate_rule_with_operations(rule: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+    """Validate the operations, groups, versions, resources and scope of a rule."""
     operations = rule.get("operations") or []
     if not operations:
-        causes.required(f"{at}.operations")
-    _check_alone(operations, f"{at}.operations", "operations", causes)
-    for number, operation in enumerate(operations):
+        errors.required(f"{path}.operations")
+    _validate_wildcard_alone(operations, f"{path}.operations", "operations", errors)
+    for index, operation in enumerate(operations):
         if operation not in _OPERATIONS:
-            causes.unsupported(f"{at}.operations[{number}]", operation, _OPERATIONS)
-    for name, title in (("apiGroups", "API groups"), ("apiVersions", "API versions")):
+            errors.unsupported(f"{path}.operations[{index}]", operation, _OPERATIONS)
+    for name, description in (("apiGroups", "API groups"), ("apiVersions", "API versions")):
         if not rule.get(name):
-            causes.required(f"{at}.{name}")
-        _check_alone(rule.get(name) or [], f"{at}.{name}", title, causes)
-    for number, version in enumerate(rule.get("apiVersions") or ()):
+            errors.required(f"{path}.{name}")
+        _validate_wildcard_alone(rule.get(name) or [], f"{path}.{name}", description, errors)
+    for index, version in enumerate(rule.get("apiVersions") or ()):
         if not version:
-            causes.required(f"{at}.apiVersions[{number}]")
-    _check_resources(rule.get("resources") or [], f"{at}.resources", causes)
+            errors.required(f"{path}.apiVersions[{index}]")
+    _validate_resources(rule.get("resources") or [], f"{path}.resources", errors)
     if rule.get("scope", "*") not in _SCOPES:
-        causes.unsupported(f"{at}.scope", rule["scope"], _SCOPES)
+        errors.unsupported(f"{path}.scope", rule["scope"], _SCOPES)
 
 
-def _check_alone(values: list[str], field: str, title: str, causes: FieldErrors) -> None:
+def _validate_wildcard_alone(
+    values: list[str], path: str, description: str, errors: FieldErrors
+) -> None:
     if len(values) > 1 and "*" in values:
-        causes.invalid(field, values, f"if '*' is present, must not specify other {title}")
+        errors.invalid(path, values, f"if '*' is present, must not specify other {description}")
 
 
-def _check_resources(resources: list[str], field: str, causes: FieldErrors) -> None:
-    """Check resources: none may be chosen twice, by its name and by `*`."""
+def _validate_resources(resources: list[str], path: str, errors: FieldErrors) -> None:
+    """Validate a rule's `resources`: no entry may be covered by a wildcard entry."""
     if not resources:
-        causes.required(field)
+        errors.required(path)
     seen: set[str] = set()
-    for number, text in enumerate(resources):
-        here = f"{field}[{number}]"
-        name, slash, part = text.partition("/")
-        if not text:
-            causes.required(here)
+    for index, resource in enumerate(resources):
+        resource_path = f"{path}[{index}]"
+        name, slash, subresource = resource.partition("/")
+        if not resource:
+            errors.required(resource_path)
         if not slash:
             continue
-        for wider in (f"{name}/*", f"*/{part}"):
-            if wider in seen:
-                causes.invalid(here, text, f"if '{wider}' is present, must not specify {text}")
-        seen.add(text)
+        for wildcard in (f"{name}/*", f"*/{subresource}"):
+            if wildcard in seen:
+                errors.invalid(
+                    resource_path,
+                    resource,
+                    f"if '{wildcard}' is present, must not specify {resource}",
+                )
+        seen.add(resource)
     if len(resources) > 1 and "*/*" in resources:
-        text = "if '*/*' is present, must not specify other resources"
-        causes.invalid(field, resources, text)
-    if "*" in resources and any("/" not in one and one != "*" for one in resources):
-        text = "if '*' is present, must not specify other resources without subresources"
-        causes.invalid(field, resources, text)
+        detail = "if '*/*' is present, must not specify other resources"
+        errors.invalid(path, resources, detail)
+    if "*" in resources and any("/" not in name and name != "*" for name in resources):
+        detail = "if '*' is present, must not specify other resources without subresources"
+        errors.invalid(path, resources, detail)

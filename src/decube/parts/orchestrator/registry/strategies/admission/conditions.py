@@ -9,26 +9,28 @@ from decube.parts.orchestrator.validation.formats import qualified_name
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from decube.parts.orchestrator.model.api import MatchCondition
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_CONDITIONS_MAX: Final = 64
+_MATCH_CONDITIONS_MAX: Final = 64
 
 
-def check_conditions(conditions: Sequence[Object], field: str, causes: FieldErrors) -> None:
-    """Check what can be checked without compiling."""
-    if len(conditions) > _CONDITIONS_MAX:
-        causes.too_many(field, len(conditions), _CONDITIONS_MAX)
+def validate_match_conditions(
+    conditions: Sequence[MatchCondition], path: str, errors: FieldErrors
+) -> None:
+    """Validate `matchConditions`, without compiling their CEL expressions."""
+    if len(conditions) > _MATCH_CONDITIONS_MAX:
+        errors.too_many(path, len(conditions), _MATCH_CONDITIONS_MAX)
         return
     names = set()
-    for number, condition in enumerate(conditions):
-        at, name = f"{field}[{number}]", condition.get("name") or ""
+    for index, condition in enumerate(conditions):
+        condition_path, name = f"{path}[{index}]", condition.get("name") or ""
         if not (condition.get("expression") or "").strip():
-            causes.required(f"{at}.expression")
+            errors.required(f"{condition_path}.expression")
         if not name:
-            causes.required(f"{at}.name")
-        elif fault := qualified_name(name):
-            causes.invalid(f"{at}.name", name, fault)
+            errors.required(f"{condition_path}.name")
+        elif problem := qualified_name(name):
+            errors.invalid(f"{condition_path}.name", name, problem)
         if name and name in names:
-            causes.duplicate(f"{at}.name", name)
+            errors.duplicate(f"{condition_path}.name", name)
         names.add(name)

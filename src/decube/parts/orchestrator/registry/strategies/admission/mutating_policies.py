@@ -2,84 +2,98 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.model.api import (
+    MutatingAdmissionPolicy,
+    MutatingAdmissionPolicyBinding,
+)
 from decube.parts.orchestrator.registry.strategies.admission.policy_parts import (
-    check_binding,
-    check_policy,
-    default_binding,
-    default_policy,
+    _default_binding,
+    _default_policy,
+    _validate_binding,
+    _validate_policy,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.parts.orchestrator.model.api import (
+        MatchResources,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_OPERATIONS: Final = frozenset({"*", "CONNECT", "CREATE", "UPDATE"})
-_REPETITIONS: Final = frozenset({"IfNeeded", "Never"})
-_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
+_MUTATING_OPERATIONS: Final = frozenset({"*", "CONNECT", "CREATE", "UPDATE"})
+_REINVOCATION_POLICIES: Final = frozenset({"IfNeeded", "Never"})
+_PATCH_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 
 
-class MutatingPolicies(Strategy):
-    """Changes of objects in CEL."""
+class MutatingAdmissionPolicyStrategy(Strategy[MutatingAdmissionPolicy]):
+    """The strategy of MutatingAdmissionPolicies."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        default_policy(item["spec"])
+    def set_defaults(self, policy: MutatingAdmissionPolicy) -> None:
+        """Default `failurePolicy` and `matchConstraints`."""
+        _default_policy(policy["spec"])
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check all but the expressions."""
-        spec = item["spec"]
-        check_policy(spec, causes)
-        _check_operations(spec.get("matchConstraints"), "spec.matchConstraints", causes)
+    def validate(self, policy: MutatingAdmissionPolicy, errors: FieldErrors) -> None:
+        """Validate the spec, without compiling its CEL expressions."""
+        spec = policy["spec"]
+        _validate_policy(spec, errors)
+        _validate_mutating_operations(spec.get("matchConstraints"), "spec.matchConstraints", errors)
         if not spec.get("mutations"):
-            causes.required("spec.mutations", "mutations must contain at least one item")
-        for number, mutation in enumerate(spec.get("mutations") or ()):
-            _check_mutation(mutation, f"spec.mutations[{number}]", causes)
-        repetition = spec.get("reinvocationPolicy")
-        if not repetition:
-            causes.required("spec.reinvocationPolicy")
-        elif repetition not in _REPETITIONS:
-            causes.unsupported("spec.reinvocationPolicy", repetition, _REPETITIONS)
+            errors.required("spec.mutations", "mutations must contain at least one item")
+        for index, mutation in enumerate(spec.get("mutations") or ()):
+            _validate_mutation(mutation, f"spec.mutations[{index}]", errors)
+        reinvocation = spec.get("reinvocationPolicy")
+        if not reinvocation:
+            errors.required("spec.reinvocationPolicy")
+        elif reinvocation not in _REINVOCATION_POLICIES:
+            errors.unsupported("spec.reinvocationPolicy", reinvocation, _REINVOCATION_POLICIES)
 
 
-class MutatingBindings(Strategy):
-    """For which requests a policy is used."""
+class MutatingAdmissionPolicyBindingStrategy(Strategy[MutatingAdmissionPolicyBinding]):
+    """The strategy of MutatingAdmissionPolicyBindings."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        default_binding(item["spec"])
+    def set_defaults(self, binding: MutatingAdmissionPolicyBinding) -> None:
+        """Default `matchResources`."""
+        _default_binding(binding["spec"])
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the spec."""
-        check_binding(item["spec"], causes)
-        _check_operations(item["spec"].get("matchResources"), "spec.matchResources", causes)
+    def validate(self, binding: MutatingAdmissionPolicyBinding, errors: FieldErrors) -> None:
+        """Validate `policyName`, `paramRef` and `matchResources`."""
+        _validate_binding(binding["spec"], errors)
+        _validate_mutating_operations(
+            binding["spec"].get("matchResources"), "spec.matchResources", errors
+        )
 
 
-def _check_operations(match: Object | None, at: str, causes: FieldErrors) -> None:
-    """Refuse deletions: they have no object to change."""
+def _validate_mutating_operations(
+    match: MatchResources | None, path: str, errors: FieldErrors
+) -> None:
+    """Reject the operation DELETE, which has no object to mutate."""
     for rule in (match or {}).get("resourceRules") or ():
         for operation in rule.get("operations") or ():
-            if operation not in _OPERATIONS:
-                causes.unsupported(f"{at}.resourceRules.operations", operation, _OPERATIONS)
+            if operation not in _MUTATING_OPERATIONS:
+                errors.unsupported(
+                    f"{path}.resourceRules.operations", operation, _MUTATING_OPERATIONS
+                )
 
 
-def _check_mutation(mutation: Object, at: str, causes: FieldErrors) -> None:
-    """Check that a mutation has what its type needs, and nothing else."""
-    wanted = mutation.get("patchType")
-    if not wanted:
-        causes.required(f"{at}.patchType")
+def _validate_mutation(mutation: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+    """Validate that a mutation has exactly the field that its `patchType` names."""
+    patch_type = mutation.get("patchType")
+    if not patch_type:
+        errors.required(f"{path}.patchType")
         return
-    if wanted not in _FIELDS:
-        causes.unsupported(f"{at}.patchType", wanted, frozenset(_FIELDS))
+    if patch_type not in _PATCH_FIELDS:
+        errors.unsupported(f"{path}.patchType", patch_type, frozenset(_PATCH_FIELDS))
         return
-    for name, field in _FIELDS.items():
-        found = mutation.get(field)
-        if name != wanted and found is not None:
-            text = f"must not be specified when patchType is {wanted}"
-            causes.invalid(f"{at}.{field}", f"{{{field}}}", text)
-        elif name == wanted and found is None:
-            causes.required(f"{at}.{field}", f"must be specified when patchType is {wanted}")
-        elif found is not None and not found.get("expression", "").strip():
-            causes.required(f"{at}.{field}.expression")
+    for name, field in _PATCH_FIELDS.items():
+        patch = mutation.get(field)
+        if name != patch_type and patch is not None:
+            detail = f"must not be specified when patchType is {patch_type}"
+            errors.invalid(f"{path}.{field}", f"{{{field}}}", detail)
+        elif name == patch_type and patch is None:
+            errors.required(f"{path}.{field}", f"must be specified when patchType is {patch_type}")
+        elif patch is not None and not patch.get("expression", "").strip():
+            errors.required(f"{path}.{field}.expression")

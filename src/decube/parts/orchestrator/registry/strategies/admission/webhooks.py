@@ -1,141 +1,151 @@
-"""The rules of MutatingWebhookConfigurations and ValidatingWebhookConfigurations."""
+"""The strategy of MutatingWebhookConfigurations and ValidatingWebhookConfigurations."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
+from decube.parts.orchestrator.model.api import MutatingWebhookConfiguration
 from decube.parts.orchestrator.registry.strategies.admission.choices import (
-    check_choice,
-    check_rule,
-    default_choice,
+    default_match_criteria,
+    validate_match_criteria,
+    validate_rule_with_operations,
 )
-from decube.parts.orchestrator.registry.strategies.admission.conditions import check_conditions
+from decube.parts.orchestrator.registry.strategies.admission.conditions import (
+    validate_match_conditions,
+)
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.duplicates import with_repeats
-from decube.parts.orchestrator.validation.values import check_port
+from decube.parts.orchestrator.validation.values import enumerate_duplicates, validate_port
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.parts.orchestrator.model.api import MutatingWebhook
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_VERSIONS: Final = ("v1", "v1beta1")
-_FAILURES: Final = frozenset({"Fail", "Ignore"})
-_EFFECTS: Final = frozenset({"None", "NoneOnDryRun"})
-_REPETITIONS: Final = frozenset({"IfNeeded", "Never"})
-_FORM: Final = "; desired format: https://host[/path]"
+_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
+_FAILURE_POLICIES: Final = frozenset({"Fail", "Ignore"})
+_SIDE_EFFECTS: Final = frozenset({"None", "NoneOnDryRun"})
+_REINVOCATION_POLICIES: Final = frozenset({"IfNeeded", "Never"})
+_URL_FORMAT_HINT: Final = "; desired format: https://host[/path]"
 _TIMEOUT_S_MAX: Final = 30
-_NAME_PARTS_MIN: Final = 3
+_NAME_SEGMENTS_MIN: Final = 3
 
 
-class WebhookConfigurations(Strategy):
-    """Servers that check requests, or also change objects."""
+class WebhookConfigurationStrategy(Strategy[MutatingWebhookConfiguration]):
+    """The strategy of both kinds of configurations. Only `reinvocationPolicy` differs."""
 
     def __init__(self, *, is_mutating: bool) -> None:
         self._is_mutating = is_mutating
 
-    def set_defaults(self, item: Object) -> None:
+    def set_defaults(self, configuration: MutatingWebhookConfiguration) -> None:
         """Set the defaults of each webhook."""
-        for hook in item.get("webhooks") or ():
-            hook.setdefault("failurePolicy", "Fail")
-            hook.setdefault("timeoutSeconds", 10)
-            default_choice(hook, "rules")
+        for webhook in configuration.get("webhooks") or ():
+            webhook.setdefault("failurePolicy", "Fail")
+            webhook.setdefault("timeoutSeconds", 10)
+            default_match_criteria(webhook, "rules")
             if self._is_mutating:
-                hook.setdefault("reinvocationPolicy", "Never")
-            if service := hook["clientConfig"].get("service"):
+                webhook.setdefault("reinvocationPolicy", "Never")
+            if service := webhook["clientConfig"].get("service"):
                 service.setdefault("port", 443)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check each webhook."""
+    def validate(self, configuration: MutatingWebhookConfiguration, errors: FieldErrors) -> None:
+        """Validate each webhook, and that their names are unique."""
         names = set()
-        for number, hook in enumerate(item.get("webhooks") or ()):
-            at = f"webhooks[{number}]"
-            _check_hook(hook, at, causes)
-            if hook["name"] in names:
-                causes.duplicate(f"{at}.name", hook["name"])
-            names.add(hook["name"])
+        for index, webhook in enumerate(configuration.get("webhooks") or ()):
+            webhook_path = f"webhooks[{index}]"
+            _validate_webhook(webhook, webhook_path, errors)
+            if webhook["name"] in names:
+                errors.duplicate(f"{webhook_path}.name", webhook["name"])
+            names.add(webhook["name"])
 
 
-def _check_hook(hook: Object, at: str, causes: FieldErrors) -> None:
-    _check_name(hook["name"], f"{at}.name", causes)
-    for number, rule in enumerate(hook.get("rules") or ()):
-        check_rule(rule, f"{at}.rules[{number}]", causes)
-    for name, choices in (
-        ("failurePolicy", _FAILURES),
-        ("sideEffects", _EFFECTS),
-        ("reinvocationPolicy", _REPETITIONS),
+def _validate_webhook(webhook: MutatingWebhook, path: str, errors: FieldErrors) -> None:
+    _validate_webhook_name(webhook["name"], f"{path}.name", errors)
+    for index, rule in enumerate(webhook.get("rules") or ()):
+        validate_rule_with_operations(rule, f"{path}.rules[{index}]", errors)
+    for name, allowed in (
+        ("failurePolicy", _FAILURE_POLICIES),
+        ("sideEffects", _SIDE_EFFECTS),
+        ("reinvocationPolicy", _REINVOCATION_POLICIES),
     ):
-        if hook.get(name) is not None and hook[name] not in choices:
-            causes.unsupported(f"{at}.{name}", hook[name], choices)
-    if hook.get("sideEffects") is None:
-        causes.required(f"{at}.sideEffects", f"must specify one of {', '.join(sorted(_EFFECTS))}")
-    if not 1 <= hook["timeoutSeconds"] <= _TIMEOUT_S_MAX:
-        text = "the timeout value must be between 1 and 30 seconds"
-        causes.invalid(f"{at}.timeoutSeconds", hook["timeoutSeconds"], text)
-    check_choice(hook, at, causes)
-    check_client(hook["clientConfig"], f"{at}.clientConfig", causes)
-    check_conditions(hook.get("matchConditions") or (), f"{at}.matchConditions", causes)
-    check_review_versions(
-        hook.get("admissionReviewVersions") or [], f"{at}.admissionReviewVersions", causes
+        if (value := webhook.get(name)) is not None and value not in allowed:
+            errors.unsupported(f"{path}.{name}", value, allowed)
+    if webhook.get("sideEffects") is None:
+        errors.required(
+            f"{path}.sideEffects", f"must specify one of {', '.join(sorted(_SIDE_EFFECTS))}"
+        )
+    if not 1 <= webhook["timeoutSeconds"] <= _TIMEOUT_S_MAX:
+        detail = "the timeout value must be between 1 and 30 seconds"
+        errors.invalid(f"{path}.timeoutSeconds", webhook["timeoutSeconds"], detail)
+    validate_match_criteria(webhook, path, errors)
+    validate_client_config(webhook["clientConfig"], f"{path}.clientConfig", errors)
+    validate_match_conditions(
+        webhook.get("matchConditions") or (), f"{path}.matchConditions", errors
+    )
+    validate_review_versions(
+        webhook.get("admissionReviewVersions") or [], f"{path}.admissionReviewVersions", errors
     )
 
 
-def _check_name(name: str, field: str, causes: FieldErrors) -> None:
+def _validate_webhook_name(name: str, path: str, errors: FieldErrors) -> None:
     if not name:
-        causes.required(field)
-    elif fault := formats.subdomain(name):
-        causes.invalid(field, name, fault)
-    elif len(name.split(".")) < _NAME_PARTS_MIN:
-        text = "should be a domain with at least three segments separated by dots"
-        causes.invalid(field, name, text)
+        errors.required(path)
+    elif problem := formats.subdomain(name):
+        errors.invalid(path, name, problem)
+    elif len(name.split(".")) < _NAME_SEGMENTS_MIN:
+        detail = "should be a domain with at least three segments separated by dots"
+        errors.invalid(path, name, detail)
 
 
-def check_client(config: Object, at: str, causes: FieldErrors) -> None:
-    """Check where a webhook is."""
+def validate_client_config(config: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+    """Validate a webhook's `clientConfig`: exactly one of `url` and `service`."""
     url, service = config.get("url"), config.get("service")
     if (url is None) == (service is None):
-        causes.required(at, "exactly one of url or service is required")
+        errors.required(path, "exactly one of url or service is required")
     elif url is not None:
-        _check_url(url, f"{at}.url", causes)
+        _validate_url(url, f"{path}.url", errors)
     elif service is not None:
         for name in ("name", "namespace"):
             if not service.get(name):
-                causes.required(f"{at}.service.{name}")
-        check_port(service["port"], f"{at}.service.port", causes)
-        path = service.get("path") or "/"
-        if not path.startswith("/"):
-            causes.invalid(f"{at}.service.path", path, "must start with a '/'")
+                errors.required(f"{path}.service.{name}")
+        validate_port(service["port"], f"{path}.service.port", errors)
+        url_path = service.get("path") or "/"
+        if not url_path.startswith("/"):
+            errors.invalid(f"{path}.service.path", url_path, "must start with a '/'")
 
 
-def _check_url(url: str, field: str, causes: FieldErrors) -> None:
+def _validate_url(url: str, path: str, errors: FieldErrors) -> None:
     try:
         parts = urlsplit(url)
         _ = parts.port
     except ValueError as error:
-        causes.required(field, f"url must be a valid URL: {error}{_FORM}")
+        errors.required(path, f"url must be a valid URL: {error}{_URL_FORMAT_HINT}")
         return
     if parts.scheme != "https":
-        causes.invalid(field, parts.scheme, f"'https' is the only allowed URL scheme{_FORM}")
+        errors.invalid(
+            path, parts.scheme, f"'https' is the only allowed URL scheme{_URL_FORMAT_HINT}"
+        )
     if not parts.hostname:
-        causes.invalid(field, "", f"host must be specified{_FORM}")
-    for value, text in (
+        errors.invalid(path, "", f"host must be specified{_URL_FORMAT_HINT}")
+    for value, detail in (
         (parts.netloc.rpartition("@")[0], "user information is not permitted in the URL"),
         (parts.fragment, "fragments are not permitted in the URL"),
         (parts.query, "query parameters are not permitted in the URL"),
     ):
         if value:
-            causes.invalid(field, value, text)
+            errors.invalid(path, value, detail)
 
 
-def check_review_versions(versions: list[str], field: str, causes: FieldErrors) -> None:
-    """Check in which versions a webhook understands reviews."""
-    known = ", ".join(_VERSIONS)
+def validate_review_versions(versions: list[str], path: str, errors: FieldErrors) -> None:
+    """Validate `admissionReviewVersions` or `conversionReviewVersions`."""
+    supported = ", ".join(_REVIEW_VERSIONS)
     if not versions:
-        causes.required(field, f"must specify one of {known}")
+        errors.required(path, f"must specify one of {supported}")
         return
-    for number, version, is_repeated in with_repeats(versions):
+    for index, version, is_repeated in enumerate_duplicates(versions):
         if is_repeated:
-            causes.invalid(f"{field}[{number}]", version, "duplicate version")
-    if not set(versions) & set(_VERSIONS):
-        causes.invalid(field, versions, f"must include at least one of {known}")
+            errors.invalid(f"{path}[{index}]", version, "duplicate version")
+    if not set(versions) & set(_REVIEW_VERSIONS):
+        errors.invalid(path, versions, f"must include at least one of {supported}")

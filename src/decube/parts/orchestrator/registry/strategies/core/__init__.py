@@ -1,1 +1,1 @@
-"""The rules of the kinds in the core group `v1`."""
+"""The strategies of the core group, `v1`."""

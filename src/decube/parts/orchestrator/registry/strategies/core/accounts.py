@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from decube.parts.orchestrator.registry.strategies.base import Data
-
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.model.api import ServiceAccount
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 
 
-class ServiceAccounts(Data):
-    """The rules of ServiceAccounts, which refer to Secrets by their names only."""
+class ServiceAccountStrategy(StatuslessStrategy[ServiceAccount]):
+    """The strategy of ServiceAccounts."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Remove everything else from the references."""
-        if "secrets" in item:
-            item["secrets"] = [
-                {"name": secret["name"]} if secret.get("name") else {} for secret in item["secrets"]
+    def set_defaults(self, account: ServiceAccount) -> None:
+        """Reduce each reference in `secrets` to its name."""
+        if "secrets" in account:
+            account["secrets"] = [
+                {"name": secret["name"]} if secret.get("name") else {}
+                for secret in account["secrets"]
             ]

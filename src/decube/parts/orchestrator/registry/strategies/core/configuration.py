@@ -1,4 +1,4 @@
-"""ConfigMaps and Secrets."""
+"""The strategies of ConfigMaps, Secrets and ServiceAccounts."""
 
 from __future__ import annotations
 
@@ -6,19 +6,18 @@ import base64
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.json_documents import decode_json
+from decube.parts.orchestrator.model.api import ConfigMap, Secret
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _BYTES_MAX: Final = 1024 * 1024
-_FIXED: Final = "field is immutable when `immutable` is set"
-_ACCOUNT: Final = "kubernetes.io/service-account.name"
-# The keys that a Secret of a type must have.
-_KEYS: Final = {
+_IMMUTABLE_DATA: Final = "field is immutable when `immutable` is set"
+_SERVICE_ACCOUNT_ANNOTATION: Final = "kubernetes.io/service-account.name"
+_REQUIRED_KEYS_BY_TYPE: Final = {
     "kubernetes.io/dockercfg": (".dockercfg",),
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
     "kubernetes.io/ssh-auth": ("ssh-privatekey",),
@@ -26,85 +25,97 @@ _KEYS: Final = {
 }
 
 
-class ConfigMaps(Data):
-    """The rules of ConfigMaps."""
+class ConfigMapStrategy(StatuslessStrategy[ConfigMap]):
+    """The strategy of ConfigMaps."""
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the keys and the size."""
-        texts, files = item.get("data", {}), item.get("binaryData", {})
-        _check_keys(texts, "data", causes)
-        _check_keys(files, "binaryData", causes)
-        for key in texts.keys() & files.keys():
-            causes.invalid(f"data[{key}]", key, "duplicate of key present in binaryData")
-        if sum(len(text.encode()) for text in texts.values()) + _size(files) > _BYTES_MAX:
-            causes.too_long("", _BYTES_MAX)
-
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that a fixed ConfigMap stays."""
-        _check_fixed(item, before, ("data", "binaryData"), causes)
-
-
-class Secrets(Data):
-    """The rules of Secrets."""
-
-    def set_defaults(self, item: Object) -> None:
-        """Add the plain texts to the data."""
-        item.setdefault("type", "Opaque")
-        if texts := item.pop("stringData", None):
-            encoded = {key: base64.b64encode(text.encode()).decode() for key, text in texts.items()}
-            item["data"] = {**item.get("data", {}), **encoded}
-
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the keys, also those that the type needs."""
-        data, kind = item.get("data", {}), item["type"]
-        _check_keys(data, "data", causes)
-        if _size(data) > _BYTES_MAX:
-            causes.too_long("data", _BYTES_MAX)
-        for key in _KEYS.get(kind, ()):
-            if key not in data:
-                causes.required(f"data[{key}]")
-            elif key.startswith(".docker"):
-                _check_json(data[key], f"data[{key}]", causes)
-        if kind == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
-            causes.required("data[username]")
-            causes.required("data[password]")
-        if kind == "kubernetes.io/service-account-token" and not (
-            item["metadata"].get("annotations", {}).get(_ACCOUNT)
+    def validate(self, config_map: ConfigMap, errors: FieldErrors) -> None:
+        """Validate the keys, and that the values total at most 1 MiB."""
+        data, binary_data = config_map.get("data", {}), config_map.get("binaryData", {})
+        _validate_keys(data, "data", errors)
+        _validate_keys(binary_data, "binaryData", errors)
+        for key in data.keys() & binary_data.keys():
+            errors.invalid(f"data[{key}]", key, "duplicate of key present in binaryData")
+        if (
+            sum(len(value.encode()) for value in data.values()) + _decoded_size(binary_data)
+            > _BYTES_MAX
         ):
-            causes.required(f"metadata.annotations[{_ACCOUNT}]")
+            errors.too_long("", _BYTES_MAX)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that the type stays, and all data of a fixed Secret."""
-        if item["type"] != before["type"]:
-            causes.invalid("type", item["type"], IMMUTABLE)
-        _check_fixed(item, before, ("data",), causes)
+    def validate_transition(
+        self, config_map: ConfigMap, old: ConfigMap, errors: FieldErrors
+    ) -> None:
+        """Validate that the data of an immutable ConfigMap is unchanged."""
+        _validate_immutable_data(config_map, old, ("data", "binaryData"), errors)
 
 
-def _check_keys(data: dict[str, str], field: str, causes: FieldErrors) -> None:
+class SecretStrategy(StatuslessStrategy[Secret]):
+    """The strategy of Secrets."""
+
+    def set_defaults(self, secret: Secret) -> None:
+        """Default `type` to `Opaque`, and merge `stringData` into `data`."""
+        secret.setdefault("type", "Opaque")
+        if string_data := secret.pop("stringData", None):
+            encoded = {
+                key: base64.b64encode(value.encode()).decode() for key, value in string_data.items()
+            }
+            secret["data"] = {**secret.get("data", {}), **encoded}
+
+    def validate(self, secret: Secret, errors: FieldErrors) -> None:
+        """Validate the keys, the size, and the keys that the Secret's `type` requires."""
+        data, secret_type = secret.get("data", {}), secret["type"]
+        _validate_keys(data, "data", errors)
+        if _decoded_size(data) > _BYTES_MAX:
+            errors.too_long("data", _BYTES_MAX)
+        for key in _REQUIRED_KEYS_BY_TYPE.get(secret_type, ()):
+            if key not in data:
+                errors.required(f"data[{key}]")
+            elif key.startswith(".docker"):
+                _validate_json_object(data[key], f"data[{key}]", errors)
+        if secret_type == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
+            errors.required("data[username]")
+            errors.required("data[password]")
+        if secret_type == "kubernetes.io/service-account-token" and not (
+            secret["metadata"].get("annotations", {}).get(_SERVICE_ACCOUNT_ANNOTATION)
+        ):
+            errors.required(f"metadata.annotations[{_SERVICE_ACCOUNT_ANNOTATION}]")
+
+    def validate_transition(self, secret: Secret, old: Secret, errors: FieldErrors) -> None:
+        """Validate that `type` is unchanged, and also the data of an immutable Secret."""
+        if secret["type"] != old["type"]:
+            errors.invalid("type", secret["type"], IMMUTABLE)
+        _validate_immutable_data(secret, old, ("data",), errors)
+
+
+def _validate_keys(data: dict[str, str], path: str, errors: FieldErrors) -> None:
     for key in data:
-        if fault := formats.data_key(key):
-            causes.invalid(f"{field}[{key}]", key, fault)
+        if problem := formats.config_map_key(key):
+            errors.invalid(f"{path}[{key}]", key, problem)
 
 
-def _size(data: dict[str, str]) -> int:
-    """Return how many bytes values in base64 have."""
-    return sum(len(text) * 3 // 4 - text.count("=", -2) for text in data.values())
+def _decoded_size(data: dict[str, str]) -> int:
+    """Return the total size in bytes of base64 values, without decoding them."""
+    return sum(len(value) * 3 // 4 - value.count("=", -2) for value in data.values())
 
 
-def _check_json(text: str, field: str, causes: FieldErrors) -> None:
+def _validate_json_object(encoded: str, path: str, errors: FieldErrors) -> None:
     try:
-        is_object = isinstance(decode_json(base64.b64decode(text))[0], dict)
+        is_object = isinstance(decode_json(base64.b64decode(encoded))[0], dict)
     except ValueError:
         is_object = False
     if not is_object:
-        causes.invalid(field, "<secret contents redacted>", "the value is not a JSON object")
+        errors.invalid(path, "<secret contents redacted>", "the value is not a JSON object")
 
 
-def _check_fixed(item: Object, before: Object, names: tuple[str, ...], causes: FieldErrors) -> None:
-    if not before.get("immutable"):
+def _validate_immutable_data(
+    obj: ConfigMap | Secret,
+    old: ConfigMap | Secret,
+    fields: tuple[str, ...],
+    errors: FieldErrors,
+) -> None:
+    if not old.get("immutable"):
         return
-    if not item.get("immutable"):
-        causes.forbidden("immutable", _FIXED)
-    for name in names:
-        if item.get(name) != before.get(name):
-            causes.forbidden(name, _FIXED)
+    if not obj.get("immutable"):
+        errors.forbidden("immutable", _IMMUTABLE_DATA)
+    for field in fields:
+        if obj.get(field) != old.get(field):
+            errors.forbidden(field, _IMMUTABLE_DATA)

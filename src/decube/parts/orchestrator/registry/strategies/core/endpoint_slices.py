@@ -1,108 +1,115 @@
-"""EndpointSlices: the addresses of a Service, in parts that change one by one."""
+"""The group `discovery.k8s.io`: EndpointSlices."""
 
 from __future__ import annotations
 
 import ipaddress
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import EndpointSlice
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import Strategy
-from decube.parts.orchestrator.registry.strategies.core.endpoints import check_endpoint_ip
+from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.metadata import check_labels
-from decube.parts.orchestrator.validation.values import check_choice, check_form, check_ip
+from decube.parts.orchestrator.validation.metadata import validate_labels
+from decube.parts.orchestrator.validation.values import validate_enum, validate_format, validate_ip
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Endpoint
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_FAMILIES: Final = {"IPv4": 4, "IPv6": 6}
-_TYPES: Final = frozenset({*_FAMILIES, "FQDN"})
+_IP_VERSIONS: Final = {"IPv4": 4, "IPv6": 6}
+_ADDRESS_TYPES: Final = frozenset({*_IP_VERSIONS, "FQDN"})
 _ENDPOINTS_MAX: Final = 1000
 _ADDRESSES_MAX: Final = 100
 _PORTS_MAX: Final = 20_000
 
 
-class EndpointSlices(Strategy):
-    """The rules of EndpointSlices."""
+class EndpointSliceStrategy(Strategy[EndpointSlice]):
+    """The strategy of EndpointSlices."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        for port in item["ports"] or ():
+    def set_defaults(self, endpoint_slice: EndpointSlice) -> None:
+        """Default the name and protocol of each port."""
+        for port in endpoint_slice["ports"] or ():
             port.setdefault("name", "")
             port.setdefault("protocol", "TCP")
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the addresses and ports."""
-        _check_ports(item, causes)
-        _check_endpoints(item, causes)
+    def validate(self, endpoint_slice: EndpointSlice, errors: FieldErrors) -> None:
+        """Validate `addressType`, the ports and the endpoints."""
+        _validate_address_type_and_ports(endpoint_slice, errors)
+        _validate_endpoints(endpoint_slice, errors)
 
-    def validate_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check what has changed, and that the kind of the addresses stays."""
-        _check_ports(item, causes)
-        if item["endpoints"] != before["endpoints"]:
-            _check_endpoints(item, causes)
-        if item["addressType"] != before["addressType"]:
-            causes.invalid("addressType", item["addressType"], IMMUTABLE)
+    def validate_update(
+        self, endpoint_slice: EndpointSlice, old: EndpointSlice, errors: FieldErrors
+    ) -> None:
+        """Validate the ports, changed endpoints, and that `addressType` is unchanged."""
+        _validate_address_type_and_ports(endpoint_slice, errors)
+        if endpoint_slice["endpoints"] != old["endpoints"]:
+            _validate_endpoints(endpoint_slice, errors)
+        if endpoint_slice["addressType"] != old["addressType"]:
+            errors.invalid("addressType", endpoint_slice["addressType"], IMMUTABLE)
 
 
-def _check_endpoints(item: Object, causes: FieldErrors) -> None:
-    endpoints = item["endpoints"] or []
+def _validate_endpoints(endpoint_slice: EndpointSlice, errors: FieldErrors) -> None:
+    endpoints = endpoint_slice["endpoints"] or []
     if len(endpoints) > _ENDPOINTS_MAX:
-        causes.too_many("endpoints", len(endpoints), _ENDPOINTS_MAX)
+        errors.too_many("endpoints", len(endpoints), _ENDPOINTS_MAX)
         return
-    for number, endpoint in enumerate(endpoints):
-        _check_endpoint(endpoint, item["addressType"], f"endpoints[{number}]", causes)
+    for index, endpoint in enumerate(endpoints):
+        _validate_endpoint(endpoint, endpoint_slice["addressType"], f"endpoints[{index}]", errors)
 
 
-def _check_ports(item: Object, causes: FieldErrors) -> None:
-    """Check the type of the addresses, and the ports."""
-    check_choice(item["addressType"], _TYPES, "addressType", causes)
-    ports = item["ports"] or []
+def _validate_address_type_and_ports(endpoint_slice: EndpointSlice, errors: FieldErrors) -> None:
+
+    validate_enum(endpoint_slice["addressType"], _ADDRESS_TYPES, "addressType", errors)
+    ports = endpoint_slice["ports"] or []
     if len(ports) > _PORTS_MAX:
-        causes.too_many("ports", len(ports), _PORTS_MAX)
+        errors.too_many("ports", len(ports), _PORTS_MAX)
         return
     names: set[str] = set()
-    for number, port in enumerate(ports):
-        field = f"ports[{number}]"
+    for index, port in enumerate(ports):
+        path = f"ports[{index}]"
         if port["name"]:
-            check_form(port["name"], formats.dns_label, f"{field}.name", causes)
+            validate_format(port["name"], formats.dns_label, f"{path}.name", errors)
         if port["name"] in names:
-            causes.duplicate(f"{field}.name", port["name"])
+            errors.duplicate(f"{path}.name", port["name"])
         names.add(port["name"])
-        check_choice(port["protocol"], PROTOCOLS, f"{field}.protocol", causes)
+        validate_enum(port["protocol"], PROTOCOLS, f"{path}.protocol", errors)
         if "appProtocol" in port:
-            check_form(port["appProtocol"], formats.qualified_name, f"{field}.appProtocol", causes)
+            validate_format(
+                port["appProtocol"], formats.qualified_name, f"{path}.appProtocol", errors
+            )
 
 
-def _check_endpoint(endpoint: Object, address_type: str, at: str, causes: FieldErrors) -> None:
+def _validate_endpoint(
+    endpoint: Endpoint, address_type: str, path: str, errors: FieldErrors
+) -> None:
     addresses = endpoint["addresses"] or []
     if not addresses:
-        causes.required(f"{at}.addresses", "must contain at least 1 address")
+        errors.required(f"{path}.addresses", "must contain at least 1 address")
     if len(addresses) > _ADDRESSES_MAX:
-        causes.too_many(f"{at}.addresses", len(addresses), _ADDRESSES_MAX)
-    for number, address in enumerate(addresses):
-        _check_address(address, address_type, f"{at}.addresses", number, causes)
+        errors.too_many(f"{path}.addresses", len(addresses), _ADDRESSES_MAX)
+    for index, address in enumerate(addresses):
+        _validate_address(address, address_type, f"{path}.addresses", index, errors)
     if "nodeName" in endpoint:
-        check_form(endpoint["nodeName"], formats.subdomain, f"{at}.nodeName", causes)
+        validate_format(endpoint["nodeName"], formats.subdomain, f"{path}.nodeName", errors)
     if "hostname" in endpoint:
-        check_form(endpoint["hostname"], formats.dns_label, f"{at}.hostname", causes)
-    check_labels(endpoint.get("deprecatedTopology"), f"{at}.deprecatedTopology", causes)
+        validate_format(endpoint["hostname"], formats.dns_label, f"{path}.hostname", errors)
+    validate_labels(endpoint.get("deprecatedTopology"), f"{path}.deprecatedTopology", errors)
 
 
-def _check_address(
-    address: str, address_type: str, at: str, number: int, causes: FieldErrors
+def _validate_address(
+    address: str, address_type: str, path: str, number: int, errors: FieldErrors
 ) -> None:
-    """Check an address. Those of other types are names."""
-    version, field = _FAMILIES.get(address_type), f"{at}[{number}]"
+    """Validate one address of an endpoint as IPv4, IPv6 or FQDN, according to `address_type`."""
+    version, field_path = _IP_VERSIONS.get(address_type), f"{path}[{number}]"
     if version is None:
         if address_type == "FQDN":
-            check_form(address, formats.subdomain, field, causes)
+            validate_format(address, formats.subdomain, field_path, errors)
         return
-    before = len(causes)
-    check_ip(address, field, causes)
-    if len(causes) == before:
+    error_count = len(errors)
+    validate_ip(address, field_path, errors)
+    if len(errors) == error_count:
         if ipaddress.ip_address(address).version != version:
-            causes.invalid(at, address, f"must be an {address_type} address")
-        check_endpoint_ip(address, field, causes)
+            errors.invalid(path, address, f"must be an {address_type} address")
+        validate_endpoint_ip(address, field_path, errors)

@@ -1,84 +1,94 @@
-"""Endpoints: the addresses of a Service in the older of two forms."""
+"""The strategy of Endpoints, the predecessor of EndpointSlices."""
 
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.model.api import Endpoints
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
-from decube.parts.orchestrator.registry.strategies.base import Data
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    check_choice,
-    check_form,
-    check_ip,
-    check_port,
+    validate_enum,
+    validate_format,
+    validate_ip,
+    validate_port,
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.parts.orchestrator.model.api import EndpointAddress
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_LISTS: Final = ("addresses", "notReadyAddresses")
-_MULTICAST: Final = (ipaddress.ip_network("224.0.0.0/24"), ipaddress.ip_network("ff02::/16"))
+_ADDRESS_FIELDS: Final = ("addresses", "notReadyAddresses")
+_LINK_LOCAL_MULTICAST: Final = (
+    ipaddress.ip_network("224.0.0.0/24"),
+    ipaddress.ip_network("ff02::/16"),
+)
 
 
-class Endpoints(Data):
-    """The rules of Endpoints."""
+class EndpointsStrategy(StatuslessStrategy[Endpoints]):
+    """The strategy of Endpoints."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        for subset in item.get("subsets", ()):
+    def set_defaults(self, endpoints: Endpoints) -> None:
+        """Default the protocol of each port to TCP."""
+        for subset in endpoints.get("subsets", ()):
             for port in subset.get("ports", ()):
                 port.setdefault("protocol", "TCP")
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the addresses and ports."""
-        for number, subset in enumerate(item.get("subsets", ())):
-            field = f"subsets[{number}]"
-            if not any(subset.get(name) for name in _LISTS):
-                causes.required(field, "must specify `addresses` or `notReadyAddresses`")
-            for name in _LISTS:
-                for place, address in enumerate(subset.get(name, ())):
-                    _check_address(address, f"{field}.{name}[{place}]", causes)
+    def validate(self, endpoints: Endpoints, errors: FieldErrors) -> None:
+        """Validate the addresses and ports of each subset."""
+        for index, subset in enumerate(endpoints.get("subsets", ())):
+            subset_path = f"subsets[{index}]"
+            if not any(subset.get(name) for name in _ADDRESS_FIELDS):
+                errors.required(subset_path, "must specify `addresses` or `notReadyAddresses`")
+            for name in _ADDRESS_FIELDS:
+                for position, address in enumerate(subset.get(name, ())):
+                    _validate_address(address, f"{subset_path}.{name}[{position}]", errors)
             ports = subset.get("ports", ())
-            for place, port in enumerate(ports):
-                _check_port(port, f"{field}.ports[{place}]", causes, needs_name=len(ports) > 1)
+            for position, port in enumerate(ports):
+                _validate_port(
+                    port, f"{subset_path}.ports[{position}]", errors, needs_name=len(ports) > 1
+                )
 
 
-def _check_address(address: Object, at: str, causes: FieldErrors) -> None:
-    check_ip(address["ip"], f"{at}.ip", causes)
-    check_endpoint_ip(address["ip"], f"{at}.ip", causes)
+def _validate_address(address: EndpointAddress, path: str, errors: FieldErrors) -> None:
+    validate_ip(address["ip"], f"{path}.ip", errors)
+    validate_endpoint_ip(address["ip"], f"{path}.ip", errors)
     if address.get("hostname"):
-        check_form(address["hostname"], formats.dns_label, f"{at}.hostname", causes)
+        validate_format(address["hostname"], formats.dns_label, f"{path}.hostname", errors)
     if "nodeName" in address:
-        check_form(address["nodeName"], formats.subdomain, f"{at}.nodeName", causes)
+        validate_format(address["nodeName"], formats.subdomain, f"{path}.nodeName", errors)
 
 
-def check_endpoint_ip(text: str, field: str, causes: FieldErrors) -> None:
-    """Check that an address belongs to one machine, and not to every machine itself."""
+def validate_endpoint_ip(address: str, path: str, errors: FieldErrors) -> None:
+    """Reject unspecified, loopback and link-local addresses, like `ValidateEndpointIP`."""
     try:
-        found = ipaddress.ip_address(text)
+        ip = ipaddress.ip_address(address)
     except ValueError:
-        causes.invalid(field, text, "must be a valid IP address")
+        errors.invalid(path, address, "must be a valid IP address")
         return
-    if found.is_unspecified:
-        causes.invalid(field, text, f"may not be unspecified ({text})")
-    if found.is_loopback:
-        fault = "may not be in the loopback range (127.0.0.0/8, ::1/128)"
-        causes.invalid(field, text, fault)
-    if found.is_link_local:
-        fault = "may not be in the link-local range (169.254.0.0/16, fe80::/10)"
-        causes.invalid(field, text, fault)
-    if any(found in network for network in _MULTICAST):
-        fault = "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"
-        causes.invalid(field, text, fault)
+    if ip.is_unspecified:
+        errors.invalid(path, address, f"may not be unspecified ({address})")
+    if ip.is_loopback:
+        detail = "may not be in the loopback range (127.0.0.0/8, ::1/128)"
+        errors.invalid(path, address, detail)
+    if ip.is_link_local:
+        detail = "may not be in the link-local range (169.254.0.0/16, fe80::/10)"
+        errors.invalid(path, address, detail)
+    if any(ip in network for network in _LINK_LOCAL_MULTICAST):
+        detail = "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"
+        errors.invalid(path, address, detail)
 
 
-def _check_port(port: Object, at: str, causes: FieldErrors, *, needs_name: bool) -> None:
+def _validate_port(
+    port: Mapping[str, Any], path: str, errors: FieldErrors, *, needs_name: bool
+) -> None:
     if port.get("name"):
-        check_form(port["name"], formats.dns_label, f"{at}.name", causes)
+        validate_format(port["name"], formats.dns_label, f"{path}.name", errors)
     elif needs_name:
-        causes.required(f"{at}.name")
-    check_port(port["port"], f"{at}.port", causes)
-    check_choice(port["protocol"], PROTOCOLS, f"{at}.protocol", causes)
+        errors.required(f"{path}.name")
+    validate_port(port["port"], f"{path}.port", errors)
+    validate_enum(port["protocol"], PROTOCOLS, f"{path}.protocol", errors)

@@ -1,68 +1,73 @@
-"""Namespaces."""
+"""The strategy of Namespaces."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.strategies.base import keep
-from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
+from decube.parts.orchestrator.model.api import Namespace
+from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, copy_field
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 NAME_LABEL: Final = "kubernetes.io/metadata.name"
 _FINALIZER: Final = "kubernetes"
-_STANDARD_FINALIZERS: Final = (_FINALIZER, "orphan", "foregroundDeletion")
+_STANDARD_FINALIZERS: Final = (_FINALIZER, ORPHAN, FOREGROUND)
 
 
-class Namespaces(CoreRules):
-    """The rules of namespaces. Their finalizers are in the spec, and have a URL of their own."""
+class NamespaceStrategy(CoreStrategy[Namespace]):
+    """The strategy of Namespaces. Only the `finalize` subresource changes `spec.finalizers`."""
 
     validate_name = staticmethod(formats.dns_label)
 
-    def set_defaults(self, item: Object) -> None:
-        """Label a namespace with its name, so that selectors can find it."""
-        metadata = item["metadata"]
+    def set_defaults(self, namespace: Namespace) -> None:
+        """Set the label `kubernetes.io/metadata.name`, and default the phase to `Active`."""
+        metadata = namespace["metadata"]
         if metadata.get("name"):
             metadata["labels"] = {**metadata.get("labels", {}), NAME_LABEL: metadata["name"]}
-        item["status"].setdefault("phase", "Active")
+        namespace["status"].setdefault("phase", "Active")
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Begin as an active namespace that is deleted after its content."""
-        item["status"] = {"phase": "Active"}
-        finalizers = item["spec"].setdefault("finalizers", [])
+    def prepare_for_create(self, namespace: Namespace) -> None:
+        """Reset the phase to `Active`, and add the finalizer of the namespace controller."""
+        namespace["status"] = {"phase": "Active"}
+        finalizers = namespace["spec"].setdefault("finalizers", [])
         if _FINALIZER not in finalizers:
             finalizers.append(_FINALIZER)
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Keep everything but metadata."""
-        keep(item, before, "spec")
-        keep(item, before, "status")
+    def prepare_for_update(self, namespace: Namespace, old: Namespace) -> None:
+        """Restore the spec and the status: only metadata may change."""
+        copy_field(namespace, old, "spec")
+        copy_field(namespace, old, "status")
 
-    def prepare_for_subresource_update(self, item: Object, before: Object, part: str) -> None:
-        """Let `finalize` change the finalizers."""
-        if part == "finalize":
-            keep(item, before, "status")
+    def prepare_for_subresource_update(
+        self, namespace: Namespace, old: Namespace, subresource: str
+    ) -> None:
+        """Let the `finalize` subresource change `spec.finalizers`."""
+        if subresource == "finalize":
+            copy_field(namespace, old, "status")
         else:
-            self.prepare_for_update(item, before)
+            self.prepare_for_update(namespace, old)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the finalizers."""
-        for name in item["spec"].get("finalizers", ()):
-            if fault := formats.qualified_name(name):
-                causes.invalid("spec.finalizers", name, fault)
+    def validate(self, namespace: Namespace, errors: FieldErrors) -> None:
+        """Validate the names in `spec.finalizers`."""
+        for name in namespace["spec"].get("finalizers", ()):
+            if problem := formats.qualified_name(name):
+                errors.invalid("spec.finalizers", name, problem)
             elif "/" not in name and name not in _STANDARD_FINALIZERS:
-                text = "name is neither a standard finalizer name nor is it fully qualified"
-                causes.invalid("spec.finalizers", name, text)
+                detail = "name is neither a standard finalizer name nor is it fully qualified"
+                errors.invalid("spec.finalizers", name, detail)
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that the phase says whether the namespace is being deleted."""
-        is_deleted = bool(before["metadata"].get("deletionTimestamp"))
-        wanted = "Terminating" if is_deleted else "Active"
-        phase = item["status"]["phase"]
-        if phase != wanted:
+    def validate_status_update(
+        self, namespace: Namespace, old: Namespace, errors: FieldErrors
+    ) -> None:
+        """Validate that the phase is `Terminating` exactly if there is a `deletionTimestamp`."""
+        is_deleted = is_terminating(old)
+        expected = "Terminating" if is_deleted else "Active"
+        phase = namespace["status"]["phase"]
+        if phase != expected:
             state = "not empty" if is_deleted else "empty"
-            text = f"may only be '{wanted}' if `deletionTimestamp` is {state}"
-            causes.invalid("status.Phase", phase, text)
+            detail = f"may only be '{expected}' if `deletionTimestamp` is {state}"
+            errors.invalid("status.Phase", phase, detail)

@@ -1,107 +1,114 @@
-"""Nodes."""
+"""The strategy of Nodes, and the taint that a new node gets until it is ready."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import Node
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY
-from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
+from decube.parts.orchestrator.registry.strategies.base import CoreStrategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.duplicates import with_repeats
-from decube.parts.orchestrator.validation.resources import check_amount, round_amounts
-from decube.parts.orchestrator.validation.taints import EFFECTS
-from decube.parts.orchestrator.validation.values import check_choice, check_cidr, check_form
+from decube.parts.orchestrator.validation.resources import round_quantities, validate_quantity
+from decube.parts.orchestrator.validation.scheduling import TAINT_EFFECTS
+from decube.parts.orchestrator.validation.values import (
+    enumerate_duplicates,
+    validate_cidr,
+    validate_enum,
+    validate_format,
+)
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import NodeStatus, Taint
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
 
-_AMOUNTS: Final = ("capacity", "allocatable")
-_FIXED_RANGE: Final = 'node updates may not change podCIDR except from "" to valid'
+_RESOURCE_FIELDS: Final = ("capacity", "allocatable")
+_IMMUTABLE_POD_CIDR: Final = 'node updates may not change podCIDR except from "" to valid'
 
 
-class Nodes(CoreRules):
-    """The rules of nodes, which register with their status."""
+class NodeStrategy(CoreStrategy[Node]):
+    """The strategy of Nodes."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Offer everything that a node has, if it does not say what it keeps."""
-        status, spec = item["status"], item["spec"]
+    def set_defaults(self, node: Node) -> None:
+        """Default `allocatable` to `capacity`, and `podCIDR` and `podCIDRs` from each other."""
+        status, spec = node["status"], node["spec"]
         if "capacity" in status:
             status.setdefault("allocatable", dict(status["capacity"]))
-        for name in _AMOUNTS:
-            round_amounts(status.get(name))
+        for name in _RESOURCE_FIELDS:
+            round_quantities(status.get(name))
         if spec.get("podCIDR"):
             spec.setdefault("podCIDRs", [spec["podCIDR"]])
         elif spec.get("podCIDRs"):
             spec["podCIDR"] = spec["podCIDRs"][0]
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Keep the status."""
+    def prepare_for_create(self, node: Node) -> None:
+        """Keep the status that the node registers with."""
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check a node."""
-        # Kubernetes names this wrong place.
-        check_taints(item["spec"].get("taints", []), "metadata.taints", causes)
-        _check_amounts(item["status"], causes)
-        for number, text in enumerate(item["spec"].get("podCIDRs", ())):
-            check_cidr(text, f"spec.podCIDRs[{number}]", causes)
+    def validate(self, node: Node, errors: FieldErrors) -> None:
+        """Validate the taints, resource quantities and pod CIDRs."""
+        # Kubernetes reports taints under this wrong path.
+        _validate_taints(node["spec"].get("taints", []), "metadata.taints", errors)
+        _validate_node_resources(node["status"], errors)
+        for index, cidr in enumerate(node["spec"].get("podCIDRs", ())):
+            validate_cidr(cidr, f"spec.podCIDRs[{index}]", errors)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check what stays once it is set."""
-        now, old = item["spec"], before["spec"]
-        if old.get("podCIDRs") and now.get("podCIDRs") != old["podCIDRs"]:
-            causes.forbidden("spec.podCIDRs", _FIXED_RANGE)
-        provider = old.get("providerID")
-        if provider and now.get("providerID") != provider:
-            change = "modified" if now.get("providerID") else "cleared"
-            causes.invalid("spec.providerID", None, f"field cannot be {change} once set")
+    def validate_transition(self, node: Node, old: Node, errors: FieldErrors) -> None:
+        """Validate that `podCIDRs` and `providerID` are unchanged once they are set."""
+        spec, old_spec = node["spec"], old["spec"]
+        if old_spec.get("podCIDRs") and spec.get("podCIDRs") != old_spec["podCIDRs"]:
+            errors.forbidden("spec.podCIDRs", _IMMUTABLE_POD_CIDR)
+        provider = old_spec.get("providerID")
+        if provider and spec.get("providerID") != provider:
+            change = "modified" if spec.get("providerID") else "cleared"
+            errors.invalid("spec.providerID", None, f"field cannot be {change} once set")
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
-        """Check the resources and addresses."""
-        _check_amounts(item["status"], causes)
-        addresses = item["status"].get("addresses", [])
+    def validate_status_update(self, node: Node, old: Node, errors: FieldErrors) -> None:  # noqa: ARG002
+        """Validate the resource quantities, and that the addresses are unique."""
+        _validate_node_resources(node["status"], errors)
+        addresses = node["status"].get("addresses", [])
         pairs = ((address["type"], address["address"]) for address in addresses)
-        for number, _, is_repeated in with_repeats(pairs):
+        for index, _, is_repeated in enumerate_duplicates(pairs):
             if is_repeated:
-                causes.duplicate(f"status.addresses[{number}]", addresses[number])
+                errors.duplicate(f"status.addresses[{index}]", addresses[index])
 
 
-def _check_amounts(status: Object, causes: FieldErrors) -> None:
-    for title in _AMOUNTS:
-        for name, text in status.get(title, {}).items():
-            check_amount(name, text, f"status.{title}.{name}", causes)
+def _validate_node_resources(status: NodeStatus, errors: FieldErrors) -> None:
+    for field in _RESOURCE_FIELDS:
+        for name, quantity in status.get(field, {}).items():
+            validate_quantity(name, quantity, f"status.{field}.{name}", errors)
 
 
-def check_taints(taints: list[Object], at: str, causes: FieldErrors) -> None:
-    """Check the taints of a node."""
+def _validate_taints(taints: list[Taint], path: str, errors: FieldErrors) -> None:
+    """Validate the taints of a node, and that they are unique by key and effect."""
     seen: set[tuple[str, str]] = set()
-    for number, taint in enumerate(taints):
-        field = f"{at}[{number}]"
-        check_form(taint["key"], formats.qualified_name, f"{field}.key", causes)
-        check_form(taint.get("value", ""), formats.label_value, f"{field}.value", causes)
-        check_choice(taint["effect"], EFFECTS, f"{field}.effect", causes)
+    for index, taint in enumerate(taints):
+        field_path = f"{path}[{index}]"
+        validate_format(taint["key"], formats.qualified_name, f"{field_path}.key", errors)
+        validate_format(taint.get("value", ""), formats.label_value, f"{field_path}.value", errors)
+        validate_enum(taint["effect"], TAINT_EFFECTS, f"{field_path}.effect", errors)
         pair = taint["key"], taint["effect"]
         if pair in seen:
-            causes.duplicate(field, taint, "taints must be unique by key and effect pair")
+            errors.duplicate(field_path, taint, "taints must be unique by key and effect pair")
         seen.add(pair)
 
 
-def keep_pods_away(sent: Object) -> Object:
-    """Return a new node as a client sent it, on which no pod starts before it is ready."""
+def with_not_ready_taint(sent: Object) -> Object:
+    """Add the `not-ready` taint to a new, still undecoded node, like `TaintNodesByCondition`."""
     spec = sent.get("spec") or {}
     taints = spec.get("taints") or [] if isinstance(spec, dict) else None
     if not isinstance(taints, list) or _is_ready(sent.get("status")):
-        return sent  # without a list it is refused
-    new = {"key": TAINT_NOT_READY, "effect": "NoSchedule"}
-    if any(isinstance(one, dict) and new.items() <= one.items() for one in taints):
+        return sent  # Decoding rejects taints that are not a list.
+    not_ready = {"key": TAINT_NOT_READY, "effect": "NoSchedule"}
+    if any(isinstance(taint, dict) and not_ready.items() <= taint.items() for taint in taints):
         return sent
-    return {**sent, "spec": {**spec, "taints": [*taints, new]}}
+    return {**sent, "spec": {**spec, "taints": [*taints, not_ready]}}
 
 
 def _is_ready(status: object) -> bool:
-    """Return whether a node registers as ready. Then a taint would only be removed again."""
-    found = status.get("conditions") if isinstance(status, dict) else None
+    """Return whether a node registers as ready, in which case it needs no taint."""
+    conditions = status.get("conditions") if isinstance(status, dict) else None
     ready = {"type": "Ready", "status": "True"}
-    return isinstance(found, list) and any(
-        isinstance(one, dict) and ready.items() <= one.items() for one in found
+    return isinstance(conditions, list) and any(
+        isinstance(condition, dict) and ready.items() <= condition.items()
+        for condition in conditions
     )

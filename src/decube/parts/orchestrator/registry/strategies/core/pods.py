@@ -1,127 +1,139 @@
-"""The rules of pods."""
+"""The strategy of Pods. Their defaulting and validation is in `validation.pods`."""
 
 from __future__ import annotations
 
 from copy import deepcopy
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
-from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.strategies.base import keep
-from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
-from decube.parts.orchestrator.registry.strategies.core.ephemeral import (
-    EPHEMERAL,
-    check_ephemeral_change,
-    keep_all_but_ephemeral,
-)
-from decube.parts.orchestrator.registry.strategies.core.pod_changes import check_pod_change
+from decube.parts.orchestrator.model.api import Pod
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.model.pods import is_record, is_terminal
+from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, copy_field
 from decube.parts.orchestrator.validation.pods import (
+    add_default_tolerations,
     default_pod,
     prepare_pod_for_create,
-    tolerate_short_failures,
+    validate_ephemeral_containers_update,
     validate_pod,
     validate_pod_create,
+    validate_pod_update,
 )
-from decube.parts.orchestrator.validation.values import check_ip
+from decube.parts.orchestrator.validation.values import validate_ip
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
+_EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
+"""The subresource through which `kubectl debug` adds containers."""
 
-_FINISHED: Final = ("Failed", "Succeeded")
 
-
-class Pods(CoreRules):
-    """Pods. One without containers is a record of the flat API, which keeps its form."""
+class PodStrategy(CoreStrategy[Pod]):
+    """The strategy of Pods. A pod without containers is a flat API record, and stays one."""
 
     has_generation = True
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        default_pod(item)
+    def set_defaults(self, pod: Pod) -> None:
+        """Set the defaults of the spec and the status."""
+        default_pod(pod)
 
-    def prepare_for_create(self, item: Object) -> None:
+    def prepare_for_create(self, pod: Pod) -> None:
         """Set the initial status, and the fields that the API server adds to the spec."""
-        prepare_pod_for_create(item)
+        prepare_pod_for_create(pod)
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Keep the status, and the priority if a client does not know it."""
-        keep(item, before, "status")
-        if is_record(before):
-            self._keep_record(item, before)
+    def prepare_for_update(self, pod: Pod, old: Pod) -> None:
+        """Restore the status, and the priority fields if the client left them out."""
+        copy_field(pod, old, "status")
+        if is_record(old):
+            self._strip_record_defaults(pod, old)
             return
-        tolerate_short_failures(item["spec"])
+        add_default_tolerations(pod["spec"])
         for name in ("priority", "preemptionPolicy"):
-            if name in before["spec"]:
-                item["spec"].setdefault(name, before["spec"][name])
+            if name in old["spec"]:
+                pod["spec"].setdefault(name, old["spec"][name])
 
-    def prepare_for_subresource_update(self, item: Object, before: Object, part: str) -> None:
-        """Keep everything but the ephemeral containers, if those are changed."""
-        if part == EPHEMERAL:
-            keep_all_but_ephemeral(item, before)
+    def prepare_for_subresource_update(self, pod: Pod, old: Pod, subresource: str) -> None:
+        """Let the `ephemeralcontainers` subresource change only those containers."""
+        if subresource == _EPHEMERAL_CONTAINERS:
+            _drop_non_ephemeral_updates(pod, old)
         else:
-            super().prepare_for_subresource_update(item, before, part)
+            super().prepare_for_subresource_update(pod, old, subresource)
 
-    def _keep_record(self, item: Object, before: Object) -> None:
-        """Remove the defaults that a record of the flat API does not have."""
-        same = deepcopy(before)
-        self.set_defaults(same)
-        if {**item["spec"], "containers": item["spec"].get("containers") or []} == same["spec"]:
-            keep(item, before, "spec")
+    def _strip_record_defaults(self, pod: Pod, old: Pod) -> None:
+        """Restore the spec of a flat API record if the update only added defaults to it."""
+        defaulted = deepcopy(old)
+        self.set_defaults(defaulted)
+        if {**pod["spec"], "containers": pod["spec"].get("containers") or []} == defaulted["spec"]:
+            copy_field(pod, old, "spec")
 
-    def prepare_for_status_update(self, item: Object, before: Object) -> None:
-        """Keep the spec, and what an agent may not know."""
-        super().prepare_for_status_update(item, before)
-        status, old = item["status"], before.get("status", {})
+    def prepare_for_status_update(self, pod: Pod, old: Pod) -> None:
+        """Restore the spec, and the status fields that an agent may have left out."""
+        super().prepare_for_status_update(pod, old)
+        status, old_status = pod["status"], old.get("status", {})
         for name in ("qosClass", "observedGeneration", "resourceClaimStatuses"):
-            if name in old:
-                status.setdefault(name, old[name])
+            if name in old_status:
+                status.setdefault(name, old_status[name])
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
+    def validate(self, pod: Pod, errors: FieldErrors) -> None:
         """Validate the spec."""
-        validate_pod(item, causes)
+        validate_pod(pod, errors)
 
-    def validate_create(self, item: Object, causes: FieldErrors) -> None:
+    def validate_create(self, pod: Pod, errors: FieldErrors) -> None:
         """Validate the spec, and reject the fields that a new pod must not have."""
-        validate_pod_create(item, causes)
+        validate_pod_create(pod, errors)
 
-    def validate_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check a change. A record of the flat API stays one."""
-        if not is_record(before):
-            self.validate(item, causes)
-            check_pod_change(item, before, causes)
-        elif item["spec"] != before["spec"]:
-            causes.forbidden("spec", "a pod without containers cannot get other fields")
+    def validate_update(self, pod: Pod, old: Pod, errors: FieldErrors) -> None:
+        """Validate the spec, and that only mutable fields changed. A record's spec is immutable."""
+        if not is_record(old):
+            self.validate(pod, errors)
+            validate_pod_update(pod, old, errors)
+        elif pod["spec"] != old["spec"]:
+            errors.forbidden("spec", "a pod without containers cannot get other fields")
 
     def validate_subresource_update(
-        self, item: Object, before: Object, part: str, causes: FieldErrors
+        self, pod: Pod, old: Pod, subresource: str, errors: FieldErrors
     ) -> None:
-        """Check a change. Running pods can get ephemeral containers, for `kubectl debug`."""
-        if part == EPHEMERAL and not is_record(before):
-            self.validate(item, causes)
-            check_ephemeral_change(item, before, causes)
-        elif part == "resize" and item["spec"] != before["spec"]:
-            causes.forbidden("spec", "DeCube cannot resize a pod in place: replace the pod")
+        """Validate added ephemeral containers, and reject an in-place resize."""
+        if subresource == _EPHEMERAL_CONTAINERS and not is_record(old):
+            self.validate(pod, errors)
+            validate_ephemeral_containers_update(pod, old, errors)
+        elif subresource == "resize" and pod["spec"] != old["spec"]:
+            errors.forbidden("spec", "DeCube cannot resize a pod in place: replace the pod")
         else:
-            self.validate_update(item, before, causes)
+            self.validate_update(pod, old, errors)
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check the addresses, and that the class that was computed at creation stays."""
-        if is_record(before) and item["status"].get("podIPs"):
+    def validate_status_update(self, pod: Pod, old: Pod, errors: FieldErrors) -> None:
+        """Validate the pod and host IPs, and that `qosClass` is unchanged."""
+        if is_record(old) and pod["status"].get("podIPs"):
             # Services and network policies would use them.
-            causes.forbidden("status.podIPs", "a pod without containers has no addresses")
+            errors.forbidden("status.podIPs", "a pod without containers has no addresses")
         for name in ("podIPs", "hostIPs"):
-            for number, address in enumerate(item["status"].get(name, ())):
-                check_ip(address.get("ip", ""), f"status.{name}[{number}]", causes)
-        now, old = (one.get("status", {}).get("qosClass") for one in (item, before))
-        if now != old:
-            causes.invalid("status.qosClass", now, "field is immutable")
+            for index, address in enumerate(pod["status"].get(name, ())):
+                validate_ip(address.get("ip", ""), f"status.{name}[{index}]", errors)
+        qos = pod.get("status", {}).get("qosClass")
+        if qos != old.get("status", {}).get("qosClass"):
+            errors.invalid("status.qosClass", qos, IMMUTABLE)
 
-    def grace_period_s(self, item: Object, wanted_s: int | None) -> int:
-        """Return how long a pod may stop: no time if it does not run anywhere."""
-        if is_record(item):
+    def grace_period_s(self, pod: Pod, requested_s: int | None) -> int:
+        """Return the grace period of a deletion: 0 for an unscheduled or terminal pod."""
+        if is_record(pod):
             return 0
-        spec, phase = item["spec"], item.get("status", {}).get("phase")
-        if not spec.get("nodeName") or phase in _FINISHED:
+        spec = pod["spec"]
+        if not spec.get("nodeName") or is_terminal(pod):
             return 0
-        grace_s = spec.get("terminationGracePeriodSeconds", 0) if wanted_s is None else wanted_s
+        grace_s = (
+            spec.get("terminationGracePeriodSeconds", 0) if requested_s is None else requested_s
+        )
         return 1 if grace_s < 0 else int(grace_s)
+
+
+def _drop_non_ephemeral_updates(pod: Pod, old: Pod) -> None:
+    """Undo all changes to a pod except those of `spec.ephemeralContainers`."""
+    containers = pod["spec"].get("ephemeralContainers")
+    metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
+    spec = old["spec"].copy()
+    spec.pop("ephemeralContainers", None)
+    if containers:
+        spec["ephemeralContainers"] = containers
+    fields = cast(Object, pod)
+    fields.clear()
+    fields.update({**old, "metadata": metadata, "spec": spec})

@@ -1,49 +1,55 @@
-"""PriorityClasses."""
+"""The group `scheduling.k8s.io`: PriorityClasses."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import PriorityClass
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-SYSTEM_VALUES: Final = {
+SYSTEM_PRIORITIES: Final = {
     "system-node-critical": 2_000_001_000,
     "system-cluster-critical": 2_000_000_000,
 }
-"""The values of the classes that exist from the start."""
-_RESERVED: Final = "system-"
-_VALUE_MAX: Final = 1_000_000_000
-_POLICIES: Final = frozenset({"Never", "PreemptLowerPriority"})
+"""The values of the built-in classes, by name."""
+_SYSTEM_PREFIX: Final = "system-"
+_USER_PRIORITY_MAX: Final = 1_000_000_000
+_PREEMPTION_POLICIES: Final = frozenset({"Never", "PreemptLowerPriority"})
 
 
-class PriorityClasses(Strategy):
-    """The rules of PriorityClasses."""
+class PriorityClassStrategy(Strategy[PriorityClass]):
+    """The strategy of PriorityClasses."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Let pods of the class preempt others."""
-        item.setdefault("preemptionPolicy", "PreemptLowerPriority")
+    def set_defaults(self, priority_class: PriorityClass) -> None:
+        """Default `preemptionPolicy` to `PreemptLowerPriority`."""
+        priority_class.setdefault("preemptionPolicy", "PreemptLowerPriority")
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check that no other class is above those of the system."""
-        name, value = item["metadata"].get("name", ""), item["value"]
-        if name.startswith(_RESERVED):
-            if SYSTEM_VALUES.get(name) != value or item.get("globalDefault"):
-                text = f"priority class names with '{_RESERVED}' prefix are reserved for system use"
-                causes.forbidden("metadata.name", f"{text} only")
-        elif value > _VALUE_MAX:
-            text = f"maximum allowed value of a user defined priority is {_VALUE_MAX}"
-            causes.forbidden("value", text)
-        if item["preemptionPolicy"] not in _POLICIES:
-            causes.unsupported("preemptionPolicy", item["preemptionPolicy"], _POLICIES)
+    def validate(self, priority_class: PriorityClass, errors: FieldErrors) -> None:
+        """Validate that only the built-in classes have `system-` names or system priorities."""
+        name, value = priority_class["metadata"].get("name", ""), priority_class["value"]
+        if name.startswith(_SYSTEM_PREFIX):
+            if SYSTEM_PRIORITIES.get(name) != value or priority_class.get("globalDefault"):
+                detail = f"priority class names with '{_SYSTEM_PREFIX}' prefix are reserved for system use"
+                errors.forbidden("metadata.name", f"{detail} only")
+        elif value > _USER_PRIORITY_MAX:
+            detail = f"maximum allowed value of a user defined priority is {_USER_PRIORITY_MAX}"
+            errors.forbidden("value", detail)
+        if priority_class["preemptionPolicy"] not in _PREEMPTION_POLICIES:
+            errors.unsupported(
+                "preemptionPolicy", priority_class["preemptionPolicy"], _PREEMPTION_POLICIES
+            )
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that the priority stays."""
-        if item["value"] != before["value"]:
-            causes.forbidden("value", "may not be changed in an update.")
-        if item["preemptionPolicy"] != before.get("preemptionPolicy", item["preemptionPolicy"]):
-            causes.invalid("preemptionPolicy", item["preemptionPolicy"], IMMUTABLE)
+    def validate_transition(
+        self, priority_class: PriorityClass, old: PriorityClass, errors: FieldErrors
+    ) -> None:
+        """Validate that `value` and `preemptionPolicy` are unchanged."""
+        if priority_class["value"] != old["value"]:
+            errors.forbidden("value", "may not be changed in an update.")
+        if priority_class["preemptionPolicy"] != old.get(
+            "preemptionPolicy", priority_class["preemptionPolicy"]
+        ):
+            errors.invalid("preemptionPolicy", priority_class["preemptionPolicy"], IMMUTABLE)

@@ -1,120 +1,130 @@
-"""ResourceQuotas: how much a namespace can use."""
+"""The strategies of ResourceQuotas and LimitRanges."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import ResourceQuota
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
+from decube.parts.orchestrator.registry.strategies.base import CoreStrategy
 from decube.parts.orchestrator.validation.resources import (
-    OF_QUOTAS,
-    check_amount,
-    check_resource_name,
-    round_amounts,
+    QUOTA_RESOURCES,
+    round_quantities,
+    validate_quantity,
+    validate_resource_name,
 )
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import ScopedResourceSelectorRequirement
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_OF_PODS: Final = frozenset(
+_POD_RESOURCES: Final = frozenset(
     {"pods", "cpu", "memory"}
     | {f"{side}.{name}" for side in ("limits", "requests") for name in ("cpu", "memory")}
 )
-# Each scope with the standard resources that it can limit.
-_SCOPES: Final = {
-    "Terminating": _OF_PODS,
-    "NotTerminating": _OF_PODS,
+_RESOURCES_BY_SCOPE: Final = {
+    "Terminating": _POD_RESOURCES,
+    "NotTerminating": _POD_RESOURCES,
     "BestEffort": frozenset({"pods"}),
-    "NotBestEffort": _OF_PODS,
-    "PriorityClass": _OF_PODS,
-    "CrossNamespacePodAffinity": _OF_PODS,
+    "NotBestEffort": _POD_RESOURCES,
+    "PriorityClass": _POD_RESOURCES,
+    "CrossNamespacePodAffinity": _POD_RESOURCES,
     "VolumeAttributesClass": frozenset({"persistentvolumeclaims", "requests.storage"}),
 }
-_CONFLICTS: Final = (("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating"))
-_WITH_VALUES: Final = ("PriorityClass", "VolumeAttributesClass")
+_CONFLICTING_SCOPES: Final = (("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating"))
+_SCOPES_WITH_VALUES: Final = ("PriorityClass", "VolumeAttributesClass")
 
 
-class ResourceQuotas(CoreRules):
-    """The rules of ResourceQuotas."""
+class ResourceQuotaStrategy(CoreStrategy[ResourceQuota]):
+    """The strategy of ResourceQuotas."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Round the amounts."""
-        for amounts in (item["spec"].get("hard"), *item["status"].values()):
-            round_amounts(amounts)
+    def set_defaults(self, quota: ResourceQuota) -> None:
+        """Round the quantities up to thousandths."""
+        status = quota["status"]
+        for quantities in (quota["spec"].get("hard"), status.get("hard"), status.get("used")):
+            round_quantities(quantities)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check a quota."""
-        spec = item["spec"]
+    def validate(self, quota: ResourceQuota, errors: FieldErrors) -> None:
+        """Validate `spec.hard`, the scopes and the scope selector."""
+        spec = quota["spec"]
         hard = spec.get("hard", {})
-        _check_amounts(hard, "spec.hard", causes)
+        _validate_quota_resources(hard, "spec.hard", errors)
         scopes = spec.get("scopes", [])
         for scope in scopes:
-            _check_scope(scope, hard, "spec.scopes", scopes, causes)
-        for pair in _CONFLICTS:
+            _validate_scope(scope, hard, "spec.scopes", scopes, errors)
+        for pair in _CONFLICTING_SCOPES:
             if set(pair) <= set(scopes):
-                causes.invalid("spec.scopes", scopes, "conflicting scopes")
-        conditions = spec.get("scopeSelector", {}).get("matchExpressions", [])
-        for condition in conditions:
-            field = "spec.scopeSelector.matchExpressions"
-            if condition["scopeName"] in _SCOPES:
-                _check_scope(condition["scopeName"], hard, field, spec["scopeSelector"], causes)
-            _check_condition(condition, field, causes)
+                errors.invalid("spec.scopes", scopes, "conflicting scopes")
+        requirements = spec.get("scopeSelector", {}).get("matchExpressions", [])
+        for requirement in requirements:
+            path = "spec.scopeSelector.matchExpressions"
+            if requirement["scopeName"] in _RESOURCES_BY_SCOPE:
+                _validate_scope(requirement["scopeName"], hard, path, spec["scopeSelector"], errors)
+            _validate_scope_requirement(requirement, path, errors)
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
-        """Check what is used."""
+    def validate_status_update(
+        self, quota: ResourceQuota, old: ResourceQuota, errors: FieldErrors
+    ) -> None:  # noqa: ARG002
+        """Validate the quantities in `status.hard` and `status.used`."""
         for name in ("hard", "used"):
-            _check_amounts(item["status"].get(name, {}), f"status.{name}", causes)
+            _validate_quota_resources(quota["status"].get(name, {}), f"status.{name}", errors)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that a quota counts the same pods."""
-        now, old = (one["spec"].get("scopes", []) for one in (item, before))
-        if set(now) != set(old):
-            causes.invalid("spec.scopes", now, IMMUTABLE)
-
-
-def _check_amounts(amounts: dict[str, str], at: str, causes: FieldErrors) -> None:
-    for name, text in amounts.items():
-        field = f"{at}[{name}]"
-        check_resource_name(name, field, causes)
-        if "/" not in name and not _is_limited(name):
-            causes.invalid(field, name, "must be a standard resource for quota")
-        check_amount(name, text, field, causes)
+    def validate_transition(
+        self, quota: ResourceQuota, old: ResourceQuota, errors: FieldErrors
+    ) -> None:
+        """Validate that `spec.scopes` is unchanged."""
+        scopes = quota["spec"].get("scopes", [])
+        if set(scopes) != set(old["spec"].get("scopes", [])):
+            errors.invalid("spec.scopes", scopes, IMMUTABLE)
 
 
-def _is_limited(name: str) -> bool:
-    return name in OF_QUOTAS or name.removeprefix("requests.").startswith("hugepages-")
+def _validate_quota_resources(quantities: dict[str, str], path: str, errors: FieldErrors) -> None:
+    for name, quantity in quantities.items():
+        field_path = f"{path}[{name}]"
+        validate_resource_name(name, field_path, errors)
+        if "/" not in name and not _is_standard_quota_resource(name):
+            errors.invalid(field_path, name, "must be a standard resource for quota")
+        validate_quantity(name, quantity, field_path, errors)
 
 
-def _check_scope(
-    scope: str, hard: dict[str, str], field: str, shown: object, causes: FieldErrors
+def _is_standard_quota_resource(name: str) -> bool:
+    return name in QUOTA_RESOURCES or name.removeprefix("requests.").startswith("hugepages-")
+
+
+def _validate_scope(
+    scope: str, hard: dict[str, str], path: str, reported_value: object, errors: FieldErrors
 ) -> None:
-    if scope not in _SCOPES:
-        causes.invalid(field, shown, "unsupported scope")
-    elif any(_is_limited(name) and name not in _SCOPES[scope] for name in hard):
-        causes.invalid(field, shown, "unsupported scope applied to resource")
+    if scope not in _RESOURCES_BY_SCOPE:
+        errors.invalid(path, reported_value, "unsupported scope")
+    elif any(
+        _is_standard_quota_resource(name) and name not in _RESOURCES_BY_SCOPE[scope]
+        for name in hard
+    ):
+        errors.invalid(path, reported_value, "unsupported scope applied to resource")
 
 
-def _check_condition(condition: Object, at: str, causes: FieldErrors) -> None:
-    scope, operator = condition["scopeName"], condition["operator"]
-    values = condition.get("values", [])
-    if scope not in _SCOPES:
-        causes.invalid(f"{at}.scopeName", scope, "unsupported scope")
-    elif scope not in _WITH_VALUES and operator != "Exists":
-        text = (
+def _validate_scope_requirement(
+    requirement: ScopedResourceSelectorRequirement, path: str, errors: FieldErrors
+) -> None:
+    scope, operator = requirement["scopeName"], requirement["operator"]
+    values = requirement.get("values", [])
+    if scope not in _RESOURCES_BY_SCOPE:
+        errors.invalid(f"{path}.scopeName", scope, "unsupported scope")
+    elif scope not in _SCOPES_WITH_VALUES and operator != "Exists":
+        detail = (
             "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, "
             "ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, "
             "ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity"
         )
-        causes.invalid(f"{at}.operator", operator, text)
+        errors.invalid(f"{path}.operator", operator, detail)
     if operator in ("In", "NotIn"):
         if not values:
-            text = (
+            detail = (
                 "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector"
             )
-            causes.required(f"{at}.values", text)
+            errors.required(f"{path}.values", detail)
     elif operator not in ("Exists", "DoesNotExist"):
-        causes.invalid(f"{at}.operator", operator, "not a valid selector operator")
+        errors.invalid(f"{path}.operator", operator, "not a valid selector operator")
     elif values:
-        text = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector"
-        causes.invalid(f"{at}.values", values, text)
+        detail = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector"
+        errors.invalid(f"{path}.values", values, detail)

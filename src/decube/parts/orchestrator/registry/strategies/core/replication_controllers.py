@@ -1,86 +1,81 @@
-"""ReplicationControllers and PodTemplates."""
+"""The strategies of ReplicationControllers and PodTemplates."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.strategies.base import Data
-from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
-from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
-from decube.parts.orchestrator.validation.values import check_not_negative
+from decube.parts.orchestrator.model.api import PodTemplate, ReplicationController
+from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, StatuslessStrategy
+from decube.parts.orchestrator.registry.strategies.workloads.templates import validate_long_running
+from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_template
+from decube.parts.orchestrator.validation.values import validate_non_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 
-_PARTS: Final = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
+_REPLICA_SUBCOUNTS: Final = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
 
 
-class PodTemplates(Data):
-    """The rules of PodTemplates."""
-
-    has_generation = True
-
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults of the pod."""
-        default_pod_spec(item["template"]["spec"])
-
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the template."""
-        check_template(item["template"], "template", causes)
-
-
-class ReplicationControllers(CoreRules):
-    """The rules of ReplicationControllers."""
+class PodTemplateStrategy(StatuslessStrategy[PodTemplate]):
+    """The strategy of PodTemplates."""
 
     has_generation = True
 
-    def set_defaults(self, item: Object) -> None:
-        """Select the pods of the template."""
-        spec = item["spec"]
+    def set_defaults(self, pod_template: PodTemplate) -> None:
+        """Set the defaults of the template's pod spec."""
+        default_pod_spec(pod_template["template"]["spec"])
+
+    def validate(self, pod_template: PodTemplate, errors: FieldErrors) -> None:
+        """Validate the template."""
+        validate_pod_template(pod_template["template"], "template", errors)
+
+
+class ReplicationControllerStrategy(CoreStrategy[ReplicationController]):
+    """The strategy of ReplicationControllers."""
+
+    has_generation = True
+
+    def set_defaults(self, controller: ReplicationController) -> None:
+        """Default `replicas` to 1, and the selector and labels to the template's labels."""
+        spec = controller["spec"]
         spec["replicas"] = 1 if spec.get("replicas") is None else spec["replicas"]
         if template := spec.get("template"):
             if labels := template.get("metadata", {}).get("labels"):
                 spec["selector"] = spec.get("selector") or dict(labels)
-                item["metadata"]["labels"] = item["metadata"].get("labels") or dict(labels)
+                controller["metadata"]["labels"] = controller["metadata"].get("labels") or dict(
+                    labels
+                )
             default_pod_spec(template["spec"])
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check a controller."""
-        spec, field = item["spec"], "spec.template"
+    def validate(self, controller: ReplicationController, errors: FieldErrors) -> None:
+        """Validate the replica count, the selector and the template."""
+        spec, path = controller["spec"], "spec.template"
         template, selector = spec.get("template"), spec.get("selector", {})
-        check_not_negative(spec, ("minReadySeconds", "replicas"), "spec", causes)
+        validate_non_negative(spec, ("minReadySeconds", "replicas"), "spec", errors)
         if not selector:
-            causes.required("spec.selector")
+            errors.required("spec.selector")
         if template is None:
-            causes.required(field)
+            errors.required(path)
             return
         labels = template.get("metadata", {}).get("labels", {})
         if not selector.items() <= labels.items():
-            text = "`selector` does not match template `labels`"
-            causes.invalid(f"{field}.metadata.labels", labels or None, text)
-        check_template(template, field, causes)
-        _check_running(template["spec"], f"{field}.spec", causes)
+            detail = "`selector` does not match template `labels`"
+            errors.invalid(f"{path}.metadata.labels", labels or None, detail)
+        validate_pod_template(template, path, errors)
+        validate_long_running(template, "ReplicationController", errors)
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:  # noqa: ARG002
-        """Check that no part of the pods is greater than their number."""
-        status = item["status"]
-        check_not_negative(status, ("replicas", *_PARTS), "status", causes)
-        for name in _PARTS:
+    def validate_status_update(
+        self, controller: ReplicationController, old: ReplicationController, errors: FieldErrors
+    ) -> None:  # noqa: ARG002
+        """Validate that the replica counts are consistent with each other."""
+        status = controller["status"]
+        validate_non_negative(status, ("replicas", *_REPLICA_SUBCOUNTS), "status", errors)
+        for name in _REPLICA_SUBCOUNTS:
             if status.get(name, 0) > status["replicas"]:
-                text = "cannot be greater than status.replicas"
-                causes.invalid(f"status.{name}", status.get(name, 0), text)
+                detail = "cannot be greater than status.replicas"
+                errors.invalid(f"status.{name}", status.get(name, 0), detail)
         available = status.get("availableReplicas", 0)
         if available > status.get("readyReplicas", 0):
-            text = "cannot be greater than readyReplicas"
-            causes.invalid("status.availableReplicas", available, text)
-
-
-def _check_running(spec: Object, at: str, causes: FieldErrors) -> None:
-    """Check that pods run until they are deleted."""
-    if spec["restartPolicy"] != "Always":
-        causes.unsupported(f"{at}.restartPolicy", spec["restartPolicy"], ("Always",))
-    if "activeDeadlineSeconds" in spec:
-        text = "activeDeadlineSeconds in ReplicationController is not Supported"
-        causes.forbidden(f"{at}.activeDeadlineSeconds", text)
+            detail = "cannot be greater than readyReplicas"
+            errors.invalid("status.availableReplicas", available, detail)

@@ -5,204 +5,206 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
-from decube.parts.orchestrator.registry.strategies.core.endpoints import check_endpoint_ip
+from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.duplicates import with_repeats
-from decube.parts.orchestrator.validation.metadata import check_labels
+from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.values import (
-    check_choice,
-    check_cidr,
-    check_form,
-    check_ip,
-    check_port,
-    check_port_reference,
+    enumerate_duplicates,
+    validate_cidr,
+    validate_enum,
+    validate_format,
+    validate_ip,
+    validate_port,
+    validate_port_number_or_name,
 )
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Service, ServicePort, ServiceSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _TYPES: Final = frozenset({"ClusterIP", "NodePort", "LoadBalancer", "ExternalName"})
-_AFFINITIES: Final = frozenset({"ClientIP", "None"})
-_AFFINITY_MAX_S: Final = 86400
-_POLICIES: Final = frozenset({"Cluster", "Local"})
-_FAMILIES: Final = frozenset({"IPv4", "IPv6"})
-_FAMILY_POLICIES: Final = frozenset({"SingleStack", "PreferDualStack", "RequireDualStack"})
-_DISTRIBUTIONS: Final = ("PreferClose", "PreferSameZone", "PreferSameNode")
-_OF_LOAD_BALANCERS: Final = {
+_SESSION_AFFINITIES: Final = frozenset({"ClientIP", "None"})
+_AFFINITY_TIMEOUT_S_MAX: Final = 86400
+_TRAFFIC_POLICIES: Final = frozenset({"Cluster", "Local"})
+_IP_FAMILIES: Final = frozenset({"IPv4", "IPv6"})
+_IP_FAMILY_POLICIES: Final = frozenset({"SingleStack", "PreferDualStack", "RequireDualStack"})
+_TRAFFIC_DISTRIBUTIONS: Final = ("PreferClose", "PreferSameZone", "PreferSameNode")
+_LOAD_BALANCER_FIELDS: Final = {
     "loadBalancerSourceRanges": "LoadBalancerSourceRanges",
     "allocateLoadBalancerNodePorts": "allocateLoadBalancerNodePorts",
     "loadBalancerClass": "loadBalancerClass",
 }
 
 
-def is_external(spec: Object) -> bool:
-    """Return whether clients outside of the cluster can reach a Service."""
+def _is_externally_accessible(spec: ServiceSpec) -> bool:
+    """Return whether a Service has node ports or external IPs, like `ExternallyAccessible`."""
     has_addresses = spec["type"] == "ClusterIP" and bool(spec.get("externalIPs"))
     return has_addresses or spec["type"] in ("NodePort", "LoadBalancer")
 
 
-def check_service(item: Object, causes: FieldErrors) -> None:
-    """Check a Service that has its defaults."""
-    spec, before = item["spec"], len(causes)
+def _validate_service(service: Service, errors: FieldErrors) -> None:
+    """Validate a defaulted Service, like `ValidateService`."""
+    spec, error_count = service["spec"], len(errors)
     if spec["type"] != "ExternalName":
-        _check_addresses(spec, causes)
-        if len(causes) > before:
-            # No address can be reserved, which Kubernetes finds out first.
+        _validate_cluster_ips(spec, errors)
+        if len(errors) > error_count:
+            # Kubernetes fails to allocate the cluster IP before it validates the rest.
             return
     is_headless = spec.get("clusterIPs") == ["None"]
     if not spec.get("ports") and not is_headless and spec["type"] != "ExternalName":
-        causes.required("spec.ports")
+        errors.required("spec.ports")
     if is_headless and spec["type"] in ("LoadBalancer", "NodePort"):
-        text = f"may not be set to 'None' for {spec['type']} services"
-        causes.invalid("spec.clusterIPs[0]", "None", text)
+        detail = f"may not be set to 'None' for {spec['type']} services"
+        errors.invalid("spec.clusterIPs[0]", "None", detail)
     if spec["type"] == "ExternalName":
-        _check_external_name(spec, causes)
-    _check_ports(spec, causes)
-    check_labels(spec.get("selector"), "spec.selector", causes)
-    _check_affinity(spec, causes)
-    for number, address in enumerate(spec.get("externalIPs", ())):
-        before = len(causes)
-        check_ip(address, f"spec.externalIPs[{number}]", causes)
-        if len(causes) == before:
-            check_endpoint_ip(address, f"spec.externalIPs[{number}]", causes)
-    check_choice(spec["type"], _TYPES, "spec.type", causes)
-    _check_load_balancer(spec, causes)
-    _check_traffic(spec, causes)
+        _validate_external_name(spec, errors)
+    _validate_ports(spec, errors)
+    validate_labels(spec.get("selector"), "spec.selector", errors)
+    _validate_session_affinity(spec, errors)
+    for index, address in enumerate(spec.get("externalIPs", ())):
+        error_count = len(errors)
+        validate_ip(address, f"spec.externalIPs[{index}]", errors)
+        if len(errors) == error_count:
+            validate_endpoint_ip(address, f"spec.externalIPs[{index}]", errors)
+    validate_enum(spec["type"], _TYPES, "spec.type", errors)
+    _validate_load_balancer(spec, errors)
+    _validate_traffic_policies(spec, errors)
 
 
-def _check_external_name(spec: Object, causes: FieldErrors) -> None:
+def _validate_external_name(spec: ServiceSpec, errors: FieldErrors) -> None:
     for name in ("clusterIPs", "ipFamilies", "ipFamilyPolicy"):
         if spec.get(name):
-            causes.forbidden(f"spec.{name}", "may not be set for ExternalName services")
+            errors.forbidden(f"spec.{name}", "may not be set for ExternalName services")
     if name := spec.get("externalName", "").removesuffix("."):
-        check_form(name, formats.subdomain, "spec.externalName", causes)
+        validate_format(name, formats.subdomain, "spec.externalName", errors)
     else:
-        causes.required("spec.externalName")
+        errors.required("spec.externalName")
 
 
-def _check_addresses(spec: Object, causes: FieldErrors) -> None:
-    """Check the addresses inside of the cluster, and their kinds."""
-    before = len(causes)
+def _validate_cluster_ips(spec: ServiceSpec, errors: FieldErrors) -> None:
+    """Validate `clusterIP`, `clusterIPs`, `ipFamilies` and `ipFamilyPolicy`."""
+    error_count = len(errors)
     addresses, first = spec.get("clusterIPs", []), spec.get("clusterIP", "")
     if first and addresses[:1] != [first]:
-        causes.invalid("spec.clusterIPs", addresses, "first value must match `clusterIP`")
+        errors.invalid("spec.clusterIPs", addresses, "first value must match `clusterIP`")
     elif addresses and not first:
-        text = "must be empty when `clusterIP` is not specified"
-        causes.invalid("spec.clusterIPs", addresses, text)
+        detail = "must be empty when `clusterIP` is not specified"
+        errors.invalid("spec.clusterIPs", addresses, detail)
     families = spec.get("ipFamilies", [])
-    for number, family, is_repeated in with_repeats(families):
-        if family not in _FAMILIES:
-            causes.unsupported(f"spec.ipFamilies[{number}]", family, _FAMILIES)
+    for index, family, is_repeated in enumerate_duplicates(families):
+        if family not in _IP_FAMILIES:
+            errors.unsupported(f"spec.ipFamilies[{index}]", family, _IP_FAMILIES)
         if is_repeated:
-            causes.duplicate(f"spec.ipFamilies[{number}]", family)
-    if spec.get("ipFamilyPolicy", "SingleStack") not in _FAMILY_POLICIES:
-        causes.unsupported("spec.ipFamilyPolicy", spec["ipFamilyPolicy"], _FAMILY_POLICIES)
+            errors.duplicate(f"spec.ipFamilies[{index}]", family)
+    if spec.get("ipFamilyPolicy", "SingleStack") not in _IP_FAMILY_POLICIES:
+        errors.unsupported("spec.ipFamilyPolicy", spec["ipFamilyPolicy"], _IP_FAMILY_POLICIES)
     if addresses != ["None"]:
-        for number, address in enumerate(addresses):
-            check_ip(address, f"spec.clusterIPs[{number}]", causes)
-    if len(causes) == before and (addresses != ["None"] or spec.get("selector")):
-        _check_families(spec, causes)
+        for index, address in enumerate(addresses):
+            validate_ip(address, f"spec.clusterIPs[{index}]", errors)
+    if len(errors) == error_count and (addresses != ["None"] or spec.get("selector")):
+        _validate_ipv4_only(spec, errors)
 
 
-def _check_families(spec: Object, causes: FieldErrors) -> None:
-    """Check that a Service does not need other addresses than those of IPv4."""
+def _validate_ipv4_only(spec: ServiceSpec, errors: FieldErrors) -> None:
+    """Reject a Service that requires IPv6: the cluster's service network is IPv4."""
     if spec["ipFamilyPolicy"] == "RequireDualStack":
-        text = "this cluster is not configured for dual-stack services"
-        causes.invalid("spec.ipFamilyPolicy", spec["ipFamilyPolicy"], text)
-    for number, family in enumerate(spec["ipFamilies"]):
+        detail = "this cluster is not configured for dual-stack services"
+        errors.invalid("spec.ipFamilyPolicy", spec["ipFamilyPolicy"], detail)
+    for index, family in enumerate(spec["ipFamilies"]):
         if family == "IPv6":
-            field = f"spec.ipFamilies[{number}]"
-            causes.invalid(field, family, "not configured on this cluster")
+            path = f"spec.ipFamilies[{index}]"
+            errors.invalid(path, family, "not configured on this cluster")
 
 
-def _check_ports(spec: Object, causes: FieldErrors) -> None:
+def _validate_ports(spec: ServiceSpec, errors: FieldErrors) -> None:
     ports = spec.get("ports", [])
     names: set[str] = set()
-    numbers: set[tuple[str, int]] = set()
+    service_ports: set[tuple[str, int]] = set()
     node_ports: set[tuple[str, int]] = set()
-    for number, port in enumerate(ports):
-        field = f"spec.ports[{number}]"
-        _check_port(port, field, names, causes)
+    for index, port in enumerate(ports):
+        path = f"spec.ports[{index}]"
+        _validate_port(port, path, names, errors)
         if not port.get("name") and len(ports) > 1:
-            causes.required(f"{field}.name")
-        if (port["protocol"], port["port"]) in numbers:
-            causes.duplicate(field, {"Protocol": port["protocol"], "Port": port["port"]})
-        numbers.add((port["protocol"], port["port"]))
+            errors.required(f"{path}.name")
+        if (port["protocol"], port["port"]) in service_ports:
+            errors.duplicate(path, {"Protocol": port["protocol"], "Port": port["port"]})
+        service_ports.add((port["protocol"], port["port"]))
         if "nodePort" not in port:
             continue
         if spec["type"] == "ClusterIP":
-            text = "may not be used when `type` is 'ClusterIP'"
-            causes.forbidden(f"{field}.nodePort", text)
+            detail = "may not be used when `type` is 'ClusterIP'"
+            errors.forbidden(f"{path}.nodePort", detail)
         if (port["protocol"], port["nodePort"]) in node_ports:
-            causes.duplicate(f"{field}.nodePort", port["nodePort"])
+            errors.duplicate(f"{path}.nodePort", port["nodePort"])
         node_ports.add((port["protocol"], port["nodePort"]))
 
 
-def _check_port(port: Object, at: str, names: set[str], causes: FieldErrors) -> None:
+def _validate_port(port: ServicePort, path: str, names: set[str], errors: FieldErrors) -> None:
     if name := port.get("name"):
-        check_form(name, formats.dns_label, f"{at}.name", causes)
+        validate_format(name, formats.dns_label, f"{path}.name", errors)
         if name in names:
-            causes.duplicate(f"{at}.name", name)
+            errors.duplicate(f"{path}.name", name)
         names.add(name)
-    check_port(port["port"], f"{at}.port", causes)
-    check_choice(port["protocol"], PROTOCOLS, f"{at}.protocol", causes)
-    check_port_reference(port["targetPort"], f"{at}.targetPort", causes)
+    validate_port(port["port"], f"{path}.port", errors)
+    validate_enum(port["protocol"], PROTOCOLS, f"{path}.protocol", errors)
+    validate_port_number_or_name(port["targetPort"], f"{path}.targetPort", errors)
     if "appProtocol" in port:
-        check_form(port["appProtocol"], formats.qualified_name, f"{at}.appProtocol", causes)
+        validate_format(port["appProtocol"], formats.qualified_name, f"{path}.appProtocol", errors)
 
 
-def _check_affinity(spec: Object, causes: FieldErrors) -> None:
-    check_choice(spec["sessionAffinity"], _AFFINITIES, "spec.sessionAffinity", causes)
+def _validate_session_affinity(spec: ServiceSpec, errors: FieldErrors) -> None:
+    validate_enum(spec["sessionAffinity"], _SESSION_AFFINITIES, "spec.sessionAffinity", errors)
     if spec["sessionAffinity"] == "ClientIP":
-        duration_s = spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"]
-        if not 0 < duration_s <= _AFFINITY_MAX_S:
-            text = f"must be greater than 0 and less than {_AFFINITY_MAX_S}"
-            field = "spec.sessionAffinityConfig.clientIP.timeoutSeconds"
-            causes.invalid(field, duration_s, text)
+        timeout_s = spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"]
+        if not 0 < timeout_s <= _AFFINITY_TIMEOUT_S_MAX:
+            detail = f"must be greater than 0 and less than {_AFFINITY_TIMEOUT_S_MAX}"
+            path = "spec.sessionAffinityConfig.clientIP.timeoutSeconds"
+            errors.invalid(path, timeout_s, detail)
 
 
-def _check_load_balancer(spec: Object, causes: FieldErrors) -> None:
-    for name, title in _OF_LOAD_BALANCERS.items():
+def _validate_load_balancer(spec: ServiceSpec, errors: FieldErrors) -> None:
+    for name, reported_name in _LOAD_BALANCER_FIELDS.items():
         if name in spec and spec["type"] != "LoadBalancer":
-            causes.forbidden(f"spec.{title}", "may only be used when `type` is 'LoadBalancer'")
-    for number, text in enumerate(spec.get("loadBalancerSourceRanges", ())):
-        check_cidr(text.strip(), f"spec.LoadBalancerSourceRanges[{number}]", causes)
+            errors.forbidden(
+                f"spec.{reported_name}", "may only be used when `type` is 'LoadBalancer'"
+            )
+    for index, cidr in enumerate(spec.get("loadBalancerSourceRanges", ())):
+        validate_cidr(cidr.strip(), f"spec.LoadBalancerSourceRanges[{index}]", errors)
     if spec["type"] == "LoadBalancer" and "loadBalancerClass" in spec:
         name = spec["loadBalancerClass"]
-        check_form(name, formats.qualified_name, "spec.loadBalancerClass", causes)
+        validate_format(name, formats.qualified_name, "spec.loadBalancerClass", errors)
 
 
-def _check_traffic(spec: Object, causes: FieldErrors) -> None:
-    """Check which endpoints get traffic."""
-    policy, field = spec.get("externalTrafficPolicy"), "spec.externalTrafficPolicy"
-    if policy and not is_external(spec):
-        causes.invalid(field, policy, "may only be set for externally-accessible services")
-    elif policy and policy not in _POLICIES:
-        causes.unsupported(field, policy, _POLICIES)
-    needs_health = spec["type"] == "LoadBalancer" and policy == "Local"
-    if "healthCheckNodePort" in spec and not needs_health:
-        text = (
+def _validate_traffic_policies(spec: ServiceSpec, errors: FieldErrors) -> None:
+    """Validate the traffic policies, `healthCheckNodePort` and `trafficDistribution`."""
+    policy, path = spec.get("externalTrafficPolicy"), "spec.externalTrafficPolicy"
+    if policy and not _is_externally_accessible(spec):
+        errors.invalid(path, policy, "may only be set for externally-accessible services")
+    elif policy and policy not in _TRAFFIC_POLICIES:
+        errors.unsupported(path, policy, _TRAFFIC_POLICIES)
+    needs_health_check = spec["type"] == "LoadBalancer" and policy == "Local"
+    if "healthCheckNodePort" in spec and not needs_health_check:
+        detail = (
             "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
         )
-        causes.invalid("spec.healthCheckNodePort", spec["healthCheckNodePort"], text)
+        errors.invalid("spec.healthCheckNodePort", spec["healthCheckNodePort"], detail)
     policy = spec.get("internalTrafficPolicy", "Cluster")
-    if policy not in _POLICIES:
-        causes.unsupported("spec.internalTrafficPolicy", policy, _POLICIES)
-    distribution = spec.get("trafficDistribution", _DISTRIBUTIONS[0])
-    if distribution not in _DISTRIBUTIONS:
-        causes.unsupported("spec.trafficDistribution", distribution, _DISTRIBUTIONS)
+    if policy not in _TRAFFIC_POLICIES:
+        errors.unsupported("spec.internalTrafficPolicy", policy, _TRAFFIC_POLICIES)
+    distribution = spec.get("trafficDistribution", _TRAFFIC_DISTRIBUTIONS[0])
+    if distribution not in _TRAFFIC_DISTRIBUTIONS:
+        errors.unsupported("spec.trafficDistribution", distribution, _TRAFFIC_DISTRIBUTIONS)
 
 
-def check_service_change(now: Object, old: Object, causes: FieldErrors) -> None:
-    """Check that a Service keeps its address, and the class of its load balancer."""
-    if now["type"] == old["type"] == "LoadBalancer":
-        value = now.get("loadBalancerClass")
+def _validate_service_update(spec: ServiceSpec, old: ServiceSpec, errors: FieldErrors) -> None:
+    """Validate that the cluster IPs and `loadBalancerClass` are unchanged."""
+    if spec["type"] == old["type"] == "LoadBalancer":
+        value = spec.get("loadBalancerClass")
         if value != old.get("loadBalancerClass"):
-            causes.invalid("spec.loadBalancerClass", value, "may not change once set")
-    if "ExternalName" in (now["type"], old["type"]):
+            errors.invalid("spec.loadBalancerClass", value, "may not change once set")
+    if "ExternalName" in (spec["type"], old["type"]):
         return
-    addresses, before = now.get("clusterIPs", []), old.get("clusterIPs", [])
-    for number, (address, old_address) in enumerate(zip(addresses, before, strict=False)):
+    addresses, old_addresses = spec.get("clusterIPs", []), old.get("clusterIPs", [])
+    for index, (address, old_address) in enumerate(zip(addresses, old_addresses, strict=False)):
         if address != old_address:
-            causes.invalid(f"spec.clusterIPs[{number}]", addresses, "may not change once set")
+            errors.invalid(f"spec.clusterIPs[{index}]", addresses, "may not change once set")

@@ -1,149 +1,152 @@
-"""Services. Their addresses and node ports are reserved elsewhere, when they are written."""
+"""The strategy of Services. The registry allocates cluster IPs and node ports on write."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
-from decube.parts.orchestrator.registry.strategies.base import keep
-from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
+from decube.parts.orchestrator.model.api import Service
+from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, copy_field
 from decube.parts.orchestrator.registry.strategies.core.service_checks import (
-    check_service,
-    check_service_change,
-    is_external,
+    _is_externally_accessible,
+    _validate_service,
+    _validate_service_update,
 )
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import check_ip
+from decube.parts.orchestrator.validation.values import validate_ip
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import ServiceSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_AFFINITY_S: Final = 10800
-_WITH_NODE_PORTS: Final = ("NodePort", "LoadBalancer")
+_AFFINITY_TIMEOUT_S: Final = 10800
+_TYPES_WITH_NODE_PORTS: Final = ("NodePort", "LoadBalancer")
 
 
-class Services(CoreRules):
-    """The rules of Services."""
+class ServiceStrategy(CoreStrategy[Service]):
+    """The strategy of Services."""
 
     validate_name = staticmethod(formats.dns_label)
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        spec = item["spec"]
-        kind = spec.setdefault("type", "ClusterIP")
+    def set_defaults(self, service: Service) -> None:
+        """Set the defaults of the spec and the load balancer status, like `SetDefaults_Service`."""
+        spec = service["spec"]
+        service_type = spec.setdefault("type", "ClusterIP")
         if spec.setdefault("sessionAffinity", "None") == "None":
             spec.pop("sessionAffinityConfig", None)
         elif spec["sessionAffinity"] == "ClientIP":
             client = spec.setdefault("sessionAffinityConfig", {}).setdefault("clientIP", {})
-            client.setdefault("timeoutSeconds", _AFFINITY_S)
+            client.setdefault("timeoutSeconds", _AFFINITY_TIMEOUT_S)
         for port in spec.get("ports", ()):
             port.setdefault("protocol", "TCP")
             port["targetPort"] = port["targetPort"] or port["port"]
-        if is_external(spec):
+        if _is_externally_accessible(spec):
             spec.setdefault("externalTrafficPolicy", "Cluster")
-        if kind != "ExternalName":
+        if service_type != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
-        if kind == "LoadBalancer":
+        if service_type == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
-            for ingress in item["status"]["loadBalancer"].get("ingress", ()):
+            for ingress in service["status"]["loadBalancer"].get("ingress", ()):
                 if ingress.get("ip"):
                     ingress.setdefault("ipMode", "VIP")
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Begin without a load balancer, and choose the kinds of addresses."""
-        item["status"] = {"loadBalancer": {}}
-        _complete_addresses(item["spec"])
+    def prepare_for_create(self, service: Service) -> None:
+        """Reset the status, and default `clusterIPs` and the IP families."""
+        service["status"] = {"loadBalancer": {}}
+        _default_ip_families(service["spec"])
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Keep what was reserved, and remove what another type does not have."""
-        keep(item, before, "status")
-        now, old = item["spec"], before["spec"]
-        _remove_unused(now, old)
-        if "ExternalName" not in (now["type"], old["type"]):
-            _keep_addresses(now, old)
-        if now["type"] in _WITH_NODE_PORTS and old["type"] in _WITH_NODE_PORTS:
-            _keep_node_ports(now, old)
-            if now.get("externalTrafficPolicy") == "Local" and "healthCheckNodePort" in old:
-                now.setdefault("healthCheckNodePort", old["healthCheckNodePort"])
-        if now["type"] != "LoadBalancer":
-            item["status"] = {"loadBalancer": {}}
-        _complete_addresses(now)
+    def prepare_for_update(self, service: Service, old: Service) -> None:
+        """Keep the allocated IPs and node ports, and drop the fields of a previous `type`."""
+        copy_field(service, old, "status")
+        spec, old_spec = service["spec"], old["spec"]
+        _drop_type_dependent_fields(spec, old_spec)
+        if "ExternalName" not in (spec["type"], old_spec["type"]):
+            _restore_cluster_ips(spec, old_spec)
+        if spec["type"] in _TYPES_WITH_NODE_PORTS and old_spec["type"] in _TYPES_WITH_NODE_PORTS:
+            _restore_node_ports(spec, old_spec)
+            if spec.get("externalTrafficPolicy") == "Local" and "healthCheckNodePort" in old_spec:
+                spec.setdefault("healthCheckNodePort", old_spec["healthCheckNodePort"])
+        if spec["type"] != "LoadBalancer":
+            service["status"] = {"loadBalancer": {}}
+        _default_ip_families(spec)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check a Service."""
-        check_service(item, causes)
+    def validate(self, service: Service, errors: FieldErrors) -> None:
+        """Validate the spec."""
+        _validate_service(service, errors)
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check the addresses of the load balancer."""
-        ingresses = item["status"]["loadBalancer"].get("ingress", ())
-        if ingresses and before["spec"]["type"] != "LoadBalancer":
-            text = "may only be used when `spec.type` is 'LoadBalancer'"
-            causes.forbidden("status.loadBalancer.ingress", text)
+    def validate_status_update(self, service: Service, old: Service, errors: FieldErrors) -> None:
+        """Validate `status.loadBalancer.ingress`."""
+        ingresses = service["status"]["loadBalancer"].get("ingress", ())
+        if ingresses and old["spec"]["type"] != "LoadBalancer":
+            detail = "may only be used when `spec.type` is 'LoadBalancer'"
+            errors.forbidden("status.loadBalancer.ingress", detail)
             return
-        for number, ingress in enumerate(ingresses):
+        for index, ingress in enumerate(ingresses):
             if ingress.get("ip"):
-                check_ip(ingress["ip"], f"status.loadBalancer.ingress[{number}].ip", causes)
+                validate_ip(ingress["ip"], f"status.loadBalancer.ingress[{index}].ip", errors)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that addresses stay."""
-        check_service_change(item["spec"], before["spec"], causes)
+    def validate_transition(self, service: Service, old: Service, errors: FieldErrors) -> None:
+        """Validate that the cluster IPs and `loadBalancerClass` are unchanged."""
+        _validate_service_update(service["spec"], old["spec"], errors)
 
 
-def _complete_addresses(spec: Object) -> None:
-    """Fill the list of addresses, and choose their kinds: IPv4, unless the client wants others."""
+def _default_ip_families(spec: ServiceSpec) -> None:
+    """Default `clusterIPs` from `clusterIP`, and `ipFamilies` and `ipFamilyPolicy` to IPv4."""
     if spec.get("clusterIP"):
         spec.setdefault("clusterIPs", [spec["clusterIP"]])
     if spec["type"] == "ExternalName":
         return
-    is_free = spec.get("clusterIP") == "None" and not spec.get("selector")
-    policy = spec.setdefault("ipFamilyPolicy", "RequireDualStack" if is_free else "SingleStack")
+    is_headless_without_selector = spec.get("clusterIP") == "None" and not spec.get("selector")
+    policy = spec.setdefault(
+        "ipFamilyPolicy", "RequireDualStack" if is_headless_without_selector else "SingleStack"
+    )
     families = spec.setdefault("ipFamilies", ["IPv4"])
-    if is_free and policy != "SingleStack" and len(families) == 1:
+    if is_headless_without_selector and policy != "SingleStack" and len(families) == 1:
         spec["ipFamilies"] = [*families, "IPv6" if families == ["IPv4"] else "IPv4"]
 
 
-def _keep_addresses(now: Object, old: Object) -> None:
-    """Keep the addresses that a client left out, or changed in only one of two fields."""
-    if "clusterIP" not in now and "clusterIPs" not in now:
+def _restore_cluster_ips(spec: ServiceSpec, old_spec: ServiceSpec) -> None:
+    """Restore omitted cluster IPs, and keep `clusterIP` and `clusterIPs` consistent."""
+    if "clusterIP" not in spec and "clusterIPs" not in spec:
         for name in ("clusterIP", "clusterIPs"):
-            keep(now, old, name)
-    elif "clusterIP" not in now and now["clusterIPs"] == old.get("clusterIPs"):
-        keep(now, old, "clusterIP")
-    elif now.get("clusterIP") != old.get("clusterIP") and (
-        now.get("clusterIPs") in (None, old.get("clusterIPs"))
+            copy_field(spec, old_spec, name)
+    elif "clusterIP" not in spec and spec["clusterIPs"] == old_spec.get("clusterIPs"):
+        copy_field(spec, old_spec, "clusterIP")
+    elif spec.get("clusterIP") != old_spec.get("clusterIP") and (
+        spec.get("clusterIPs") in (None, old_spec.get("clusterIPs"))
     ):
-        now["clusterIPs"] = [now["clusterIP"]]
+        spec["clusterIPs"] = [spec["clusterIP"]]
     for name in ("ipFamilyPolicy", "ipFamilies"):
-        if name in old:
-            now.setdefault(name, old[name])
+        if name in old_spec:
+            spec.setdefault(name, old_spec[name])
 
 
-def _keep_node_ports(now: Object, old: Object) -> None:
-    ports = {port.get("name", ""): port.get("nodePort") for port in old.get("ports", ())}
-    used = {port.get("nodePort") for port in now.get("ports", ())}
-    for port in now.get("ports", ()):
-        before = ports.get(port.get("name", ""))
-        if "nodePort" not in port and before and before not in used:
-            port["nodePort"] = before
+def _restore_node_ports(spec: ServiceSpec, old_spec: ServiceSpec) -> None:
+    ports = {port.get("name", ""): port.get("nodePort") for port in old_spec.get("ports", ())}
+    used = {port.get("nodePort") for port in spec.get("ports", ())}
+    for port in spec.get("ports", ()):
+        old_port = ports.get(port.get("name", ""))
+        if "nodePort" not in port and old_port and old_port not in used:
+            port["nodePort"] = old_port
 
 
-def _remove_unused(now: Object, old: Object) -> None:
-    """Remove fields of the old type that the client only repeats."""
+def _drop_type_dependent_fields(spec: ServiceSpec, old_spec: ServiceSpec) -> None:
+    """Drop unchanged fields that the new `type` does not use, like `dropTypeDependentFields`."""
     unused: list[str] = []
-    if now["type"] == "ExternalName":
+    if spec["type"] == "ExternalName":
         unused += ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
         unused.append("internalTrafficPolicy")
-    if now["type"] != "LoadBalancer":
+    if spec["type"] != "LoadBalancer":
         unused += ("allocateLoadBalancerNodePorts", "loadBalancerClass")
-    if now["type"] != "LoadBalancer" or now.get("externalTrafficPolicy") != "Local":
+    if spec["type"] != "LoadBalancer" or spec.get("externalTrafficPolicy") != "Local":
         unused.append("healthCheckNodePort")
-    if not is_external(now):
+    if not _is_externally_accessible(spec):
         unused.append("externalTrafficPolicy")
     for name in unused:
-        if name in old and now.get(name) == old[name]:
-            del now[name]
-    if now["type"] not in _WITH_NODE_PORTS:
-        before = [port.get("nodePort") for port in old.get("ports", ())]
-        if [port.get("nodePort") for port in now.get("ports", ())] == before:
-            for port in now.get("ports", ()):
+        if name in old_spec and spec.get(name) == old_spec.get(name):
+            del cast(Object, spec)[name]
+    if spec["type"] not in _TYPES_WITH_NODE_PORTS:
+        old_ports = [port.get("nodePort") for port in old_spec.get("ports", ())]
+        if [port.get("nodePort") for port in spec.get("ports", ())] == old_ports:
+            for port in spec.get("ports", ()):
                 port.pop("nodePort", None)

@@ -1,31 +1,36 @@
-"""PersistentVolumes."""
+"""The strategies of PersistentVolumes and PersistentVolumeClaims."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.model.api import (
+    PersistentVolume,
+)
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry.strategies.core.base import CoreRules
+from decube.parts.orchestrator.registry.strategies.base import CoreStrategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.claims import VOLUME_MODES, check_access_modes
-from decube.parts.orchestrator.validation.resources import round_amounts
-from decube.parts.orchestrator.validation.scheduling import check_node_selector
-from decube.parts.orchestrator.validation.values import check_form, check_no_way_up
+from decube.parts.orchestrator.validation.claims import VOLUME_MODES, validate_access_modes
+from decube.parts.orchestrator.validation.resources import round_quantities
+from decube.parts.orchestrator.validation.scheduling import validate_node_selector
+from decube.parts.orchestrator.validation.values import validate_format, validate_no_backsteps
 from decube.parts.orchestrator.validation.volume_sources import (
-    check_driver,
-    check_source,
-    default_source,
+    SourceValidator,
+    default_volume_source,
+    validate_csi_driver_name,
+    validate_volume_source,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
+    from decube.parts.orchestrator.model.api import (
+        CSIPersistentVolumeSource,
+        LocalVolumeSource,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _RECLAIM_POLICIES: Final = frozenset({"Delete", "Recycle", "Retain"})
-# In the order in which Kubernetes decides which of several sources is wrong.
+# In Kubernetes' order: of several sources, the first is validated and the others are forbidden.
 _ORDER: Final = (
     "hostPath gcePersistentDisk awsElasticBlockStore glusterfs flocker nfs rbd quobyte cephfs "
     "iscsi cinder fc flexVolume azureFile vsphereVolume photonPersistentDisk portworxVolume "
@@ -34,97 +39,102 @@ _ORDER: Final = (
 _SOURCES: Final = tuple(_ORDER.split())
 
 
-class PersistentVolumes(CoreRules):
-    """The rules of PersistentVolumes."""
+class PersistentVolumeStrategy(CoreStrategy[PersistentVolume]):
+    """The strategy of PersistentVolumes."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        spec = item["spec"]
+    def set_defaults(self, volume: PersistentVolume) -> None:
+        """Default the reclaim policy, `volumeMode`, the source's fields and the phase."""
+        spec = volume["spec"]
         spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
         spec.setdefault("volumeMode", "Filesystem")
-        default_source(spec)
-        round_amounts(spec.get("capacity"))
-        item["status"].setdefault("phase", "Pending")
+        default_volume_source(spec)
+        round_quantities(spec.get("capacity"))
+        volume["status"].setdefault("phase", "Pending")
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Begin without a claim."""
-        now = item["metadata"]["creationTimestamp"]
-        item["status"] = {"phase": "Pending", "lastPhaseTransitionTime": now}
+    def prepare_for_create(self, volume: PersistentVolume) -> None:
+        """Reset the status to `Pending`."""
+        now = volume["metadata"]["creationTimestamp"]
+        volume["status"] = {"phase": "Pending", "lastPhaseTransitionTime": now}
 
-    def prepare_for_status_update(self, item: Object, before: Object) -> None:
-        """Keep the spec, and the time of the phase until that changes."""
-        super().prepare_for_status_update(item, before)
-        now, old = item["status"], before["status"]
-        if now.get("phase") == old.get("phase") and "lastPhaseTransitionTime" in old:
-            now.setdefault("lastPhaseTransitionTime", old["lastPhaseTransitionTime"])
+    def prepare_for_status_update(self, volume: PersistentVolume, old: PersistentVolume) -> None:
+        """Restore the spec, and `lastPhaseTransitionTime` if the phase is unchanged."""
+        super().prepare_for_status_update(volume, old)
+        status, old_status = volume["status"], old["status"]
+        if (
+            status.get("phase") == old_status.get("phase")
+            and "lastPhaseTransitionTime" in old_status
+        ):
+            status.setdefault("lastPhaseTransitionTime", old_status["lastPhaseTransitionTime"])
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check a volume."""
-        spec = item["spec"]
+    def validate(self, volume: PersistentVolume, errors: FieldErrors) -> None:
+        """Validate the spec, like `ValidatePersistentVolumeSpec`."""
+        spec = volume["spec"]
         if not spec.get("accessModes"):
-            causes.required("spec.accessModes")
-        check_access_modes(spec.get("accessModes", []), "spec.accessModes", causes)
-        _check_capacity(spec.get("capacity", {}), causes)
+            errors.required("spec.accessModes")
+        validate_access_modes(spec.get("accessModes", []), "spec.accessModes", errors)
+        _validate_capacity(spec.get("capacity", {}), errors)
         policy = spec["persistentVolumeReclaimPolicy"]
         if policy not in _RECLAIM_POLICIES:
-            field = "spec.persistentVolumeReclaimPolicy"
-            causes.unsupported(field, policy, _RECLAIM_POLICIES)
-        nodes = spec.get("nodeAffinity", {}).get("required")
-        if nodes:
-            check_node_selector(nodes, "spec.nodeAffinity.required", causes)
+            path = "spec.persistentVolumeReclaimPolicy"
+            errors.unsupported(path, policy, _RECLAIM_POLICIES)
+        node_selector = spec.get("nodeAffinity", {}).get("required")
+        if node_selector:
+            validate_node_selector(node_selector, "spec.nodeAffinity.required", errors)
         elif "nodeAffinity" in spec:
-            causes.required("spec.nodeAffinity.required", "must specify required node constraints")
-        check_source(spec, _SOURCES, "spec", causes, _CHECKS)
+            errors.required("spec.nodeAffinity.required", "must specify required node constraints")
+        validate_volume_source(spec, _SOURCES, "spec", errors, _SOURCE_VALIDATORS)
         is_local = next((name for name in _SOURCES if name in spec), "") == "local"
         if is_local and "nodeAffinity" not in spec:
-            causes.required("spec.nodeAffinity", "Local volume requires node affinity")
+            errors.required("spec.nodeAffinity", "Local volume requires node affinity")
         if name := spec.get("storageClassName"):
-            check_form(name, formats.subdomain, "spec.storageClassName", causes)
+            validate_format(name, formats.subdomain, "spec.storageClassName", errors)
         if spec["volumeMode"] not in VOLUME_MODES:
-            causes.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
+            errors.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check that a volume stays what it is."""
-        now, old = item["spec"], before["spec"]
-        if any(now.get(name) != old.get(name) for name in _SOURCES):
-            text = "spec.persistentvolumesource is immutable after creation"
-            causes.forbidden("spec.persistentvolumesource", text)
-        if now["volumeMode"] != old["volumeMode"]:
-            causes.invalid("volumeMode", now["volumeMode"], IMMUTABLE)
-        if "nodeAffinity" in old and now.get("nodeAffinity") != old["nodeAffinity"]:
-            text = f"{IMMUTABLE}, except for updating from beta label to GA"
-            causes.invalid("nodeAffinity", now.get("nodeAffinity"), text)
+    def validate_transition(
+        self, volume: PersistentVolume, old: PersistentVolume, errors: FieldErrors
+    ) -> None:
+        """Validate that the source, `volumeMode` and `nodeAffinity` are unchanged."""
+        spec, old_spec = volume["spec"], old["spec"]
+        if any(spec.get(name) != old_spec.get(name) for name in _SOURCES):
+            detail = "spec.persistentvolumesource is immutable after creation"
+            errors.forbidden("spec.persistentvolumesource", detail)
+        if spec["volumeMode"] != old_spec["volumeMode"]:
+            errors.invalid("volumeMode", spec["volumeMode"], IMMUTABLE)
+        if "nodeAffinity" in old_spec and spec.get("nodeAffinity") != old_spec["nodeAffinity"]:
+            detail = f"{IMMUTABLE}, except for updating from beta label to GA"
+            errors.invalid("nodeAffinity", spec.get("nodeAffinity"), detail)
 
 
-def _check_capacity(capacity: dict[str, str], causes: FieldErrors) -> None:
+def _validate_capacity(capacity: dict[str, str], errors: FieldErrors) -> None:
     if not capacity:
-        causes.required("spec.capacity")
+        errors.required("spec.capacity")
     if capacity.keys() != {"storage"}:
-        causes.unsupported("spec.capacity", capacity or None, ("storage",))
-    for name, text in capacity.items():
-        amount = parse_quantity(text)
-        if amount.nano < 0:
-            causes.invalid(
-                f"spec.capacity[{name}]", amount.value, "must be a valid resource quantity"
+        errors.unsupported("spec.capacity", capacity or None, ("storage",))
+    for name, value in capacity.items():
+        quantity = parse_quantity(value)
+        if quantity.nano < 0:
+            errors.invalid(
+                f"spec.capacity[{name}]", quantity.value, "must be a valid resource quantity"
             )
-        if amount.nano <= 0:
-            causes.invalid(f"spec.capacity[{name}]", text, "must be greater than zero")
+        if quantity.nano <= 0:
+            errors.invalid(f"spec.capacity[{name}]", value, "must be greater than zero")
 
 
-def _check_local(source: Object, at: str, causes: FieldErrors) -> None:
+def _validate_local(source: LocalVolumeSource, path: str, errors: FieldErrors) -> None:
     if source["path"]:
-        check_no_way_up(source["path"], f"{at}.path", causes)
+        validate_no_backsteps(source["path"], f"{path}.path", errors)
     else:
-        causes.required(f"{at}.path")
+        errors.required(f"{path}.path")
 
 
-def _check_csi(source: Object, at: str, causes: FieldErrors) -> None:
-    check_driver(source["driver"], f"{at}.driver", causes)
+def _validate_csi(source: CSIPersistentVolumeSource, path: str, errors: FieldErrors) -> None:
+    validate_csi_driver_name(source["driver"], f"{path}.driver", errors)
     if not source["volumeHandle"]:
-        causes.required(f"{at}.volumeHandle")
+        errors.required(f"{path}.volumeHandle")
 
 
-_CHECKS: Final[dict[str, Callable[[dict[str, Any], str, FieldErrors], None]]] = {
-    "local": _check_local,
-    "csi": _check_csi,
+_SOURCE_VALIDATORS: Final[dict[str, SourceValidator]] = {
+    "local": _validate_local,
+    "csi": _validate_csi,
 }

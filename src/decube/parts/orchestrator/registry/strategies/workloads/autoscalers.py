@@ -1,143 +1,155 @@
-"""The rules of HorizontalPodAutoscalers."""
+"""The group `autoscaling`: HorizontalPodAutoscalers."""
 
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
+from decube.parts.orchestrator.model.api import (
+    HorizontalPodAutoscaler,
+)
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry.strategies.base import Described
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import check_name
+from decube.parts.orchestrator.validation.values import validate_required_format
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
+    from collections.abc import Mapping
 
-_CPU: Final = {
+    from decube.parts.orchestrator.model.api import (
+        HPAScalingRules,
+        MetricSpec,
+    )
+    from decube.parts.orchestrator.model.field_errors import FieldErrors
+
+_DEFAULT_METRIC: Final[MetricSpec] = {
     "type": "Resource",
     "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 80}},
 }
-_DOUBLE: Final = {"type": "Percent", "value": 100, "periodSeconds": 15}
-_FOUR: Final = {"type": "Pods", "value": 4, "periodSeconds": 15}
-_BEHAVIOR: Final[dict[str, dict[str, Any]]] = {
+_ALL_PODS_POLICY: Final = {"type": "Percent", "value": 100, "periodSeconds": 15}
+_FOUR_PODS_POLICY: Final = {"type": "Pods", "value": 4, "periodSeconds": 15}
+_DEFAULT_BEHAVIOR: Final[dict[str, dict[str, Any]]] = {
     "scaleUp": {
         "stabilizationWindowSeconds": 0,
         "selectPolicy": "Max",
-        "policies": [_FOUR, _DOUBLE],
+        "policies": [_FOUR_PODS_POLICY, _ALL_PODS_POLICY],
     },
-    "scaleDown": {"selectPolicy": "Max", "policies": [_DOUBLE]},
+    "scaleDown": {"selectPolicy": "Max", "policies": [_ALL_PODS_POLICY]},
 }
-_METRICS: Final = {
+_METRIC_FIELDS: Final = {
     "Object": "object",
     "Pods": "pods",
     "Resource": "resource",
     "External": "external",
     "ContainerResource": "containerResource",
 }
-_SELECTIONS: Final = frozenset({"Disabled", "Max", "Min"})
-_TARGETS: Final = ("Utilization", "Value", "AverageValue")
-_UNITS: Final = frozenset({"Percent", "Pods"})
+_SELECT_POLICIES: Final = frozenset({"Disabled", "Max", "Min"})
+_TARGET_TYPES: Final = ("Utilization", "Value", "AverageValue")
+_POLICY_TYPES: Final = frozenset({"Percent", "Pods"})
 _WINDOW_S_MAX: Final = 3600
 _PERIOD_S_MAX: Final = 1800
 
 
-class Autoscalers(Described):
-    """The number of pods by their load."""
+class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
+    """The strategy of HorizontalPodAutoscalers, in `v1` and `v2`."""
 
+    status_updates_metadata = True
     has_generation = False
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        spec = item["spec"]
+    def set_defaults(self, autoscaler: HorizontalPodAutoscaler) -> None:
+        """Default `minReplicas` and, in `v2`, the metrics and the scaling behavior."""
+        spec = autoscaler["spec"]
         spec.setdefault("minReplicas", 1)
-        if item["apiVersion"] != "autoscaling/v2":
+        if autoscaler["apiVersion"] != "autoscaling/v2":
             return
         if not spec.get("metrics"):
-            spec["metrics"] = [copy.deepcopy(_CPU)]
+            spec["metrics"] = [copy.deepcopy(_DEFAULT_METRIC)]
         if "behavior" in spec:
-            for name, rules in _BEHAVIOR.items():
-                found = spec["behavior"].get(name, {})
-                spec["behavior"][name] = {**copy.deepcopy(rules), **found}
+            behavior = cast(Object, spec["behavior"])
+            for direction, rules in _DEFAULT_BEHAVIOR.items():
+                behavior[direction] = {**copy.deepcopy(rules), **behavior.get(direction, {})}
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the spec."""
-        spec = item["spec"]
-        least, most = spec["minReplicas"], spec.get("maxReplicas", 0)
-        if least < 1:
-            causes.invalid("spec.minReplicas", least, "must be greater than or equal to 1")
-        if not most:
-            causes.required("spec.maxReplicas", "must be set and greater than 0")
-        elif most < 0:
-            causes.invalid("spec.maxReplicas", most, "must be greater than or equal to 1")
-        if most < least:
-            text = "must be greater than or equal to `minReplicas`"
-            causes.invalid("spec.maxReplicas", most, text)
+    def validate(self, autoscaler: HorizontalPodAutoscaler, errors: FieldErrors) -> None:
+        """Validate the replica bounds, `scaleTargetRef`, the metrics and the scaling behavior."""
+        spec = autoscaler["spec"]
+        min_replicas, max_replicas = spec["minReplicas"], spec.get("maxReplicas", 0)
+        if min_replicas < 1:
+            errors.invalid("spec.minReplicas", min_replicas, "must be greater than or equal to 1")
+        if not max_replicas:
+            errors.required("spec.maxReplicas", "must be set and greater than 0")
+        elif max_replicas < 0:
+            errors.invalid("spec.maxReplicas", max_replicas, "must be greater than or equal to 1")
+        if max_replicas < min_replicas:
+            detail = "must be greater than or equal to `minReplicas`"
+            errors.invalid("spec.maxReplicas", max_replicas, detail)
         target = spec.get("scaleTargetRef", {})
         for name in ("kind", "name"):
-            field = f"spec.scaleTargetRef.{name}"
-            check_name(target.get(name), formats.path_segment, field, causes)
+            path = f"spec.scaleTargetRef.{name}"
+            validate_required_format(target.get(name), formats.path_segment, path, errors)
         if "/" not in target.get("apiVersion", "") and target["kind"] != "ReplicationController":
-            text, field = "apiVersion must specify API group", "spec.scaleTargetRef.apiVersion"
-            causes.invalid(field, target.get("apiVersion", ""), text)
-        for number, metric in enumerate(spec.get("metrics", ())):
-            _check_metric(metric, f"spec.metrics[{number}]", causes)
-        for name, rules in spec.get("behavior", {}).items():
-            _check_rules(rules, f"spec.behavior.{name}", causes)
+            detail, path = "apiVersion must specify API group", "spec.scaleTargetRef.apiVersion"
+            errors.invalid(path, target.get("apiVersion", ""), detail)
+        for index, metric in enumerate(spec.get("metrics", ())):
+            _validate_metric(metric, f"spec.metrics[{index}]", errors)
+        for direction, rules in cast(Object, spec.get("behavior", {})).items():
+            _validate_scaling_rules(rules, f"spec.behavior.{direction}", errors)
 
 
-def _check_metric(metric: Object, at: str, causes: FieldErrors) -> None:
-    kind = metric.get("type", "")
-    if not kind:
-        causes.required(f"{at}.type", "must specify a metric source type")
-    if kind not in _METRICS:
+def _validate_metric(metric: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+    metric_type = metric.get("type", "")
+    if not metric_type:
+        errors.required(f"{path}.type", "must specify a metric source type")
+    if metric_type not in _METRIC_FIELDS:
         for _ in range(2):  # Kubernetes says it twice.
-            causes.unsupported(f"{at}.type", kind, frozenset(_METRICS))
-    elif _METRICS[kind] not in metric:
-        text = "must populate information for the given metric source"
-        causes.required(f"{at}.{_METRICS[kind]}", text)
+            errors.unsupported(f"{path}.type", metric_type, frozenset(_METRIC_FIELDS))
+    elif _METRIC_FIELDS[metric_type] not in metric:
+        detail = "must populate information for the given metric source"
+        errors.required(f"{path}.{_METRIC_FIELDS[metric_type]}", detail)
     else:
-        _check_source(metric[_METRICS[kind]], f"{at}.{_METRICS[kind]}", causes)
+        _validate_metric_source(
+            metric[_METRIC_FIELDS[metric_type]], f"{path}.{_METRIC_FIELDS[metric_type]}", errors
+        )
 
 
-def _check_source(source: Object, at: str, causes: FieldErrors) -> None:
-    """Check what a metric measures, and the value that it should have."""
+def _validate_metric_source(source: Object, path: str, errors: FieldErrors) -> None:
+    """Validate the name and the target of a metric source."""
     target, is_resource = source["target"], "name" in source
     if is_resource and not source["name"]:
-        causes.required(f"{at}.name", "must specify a resource name")
+        errors.required(f"{path}.name", "must specify a resource name")
     if not target["type"]:
-        causes.required(f"{at}.target.type", "must specify a metric target type")
-    if target["type"] not in _TARGETS:
-        text = "must be either Utilization, Value, or AverageValue"
-        causes.invalid(f"{at}.target.type", target["type"], text)
+        errors.required(f"{path}.target.type", "must specify a metric target type")
+    if target["type"] not in _TARGET_TYPES:
+        detail = "must be either Utilization, Value, or AverageValue"
+        errors.invalid(f"{path}.target.type", target["type"], detail)
     for name in ("value", "averageValue"):
         if name in target and parse_quantity(target[name]).nano <= 0:
-            causes.invalid(f"{at}.target.{name}", target[name], "must be positive")
-    share, field = target.get("averageUtilization"), f"{at}.target.averageUtilization"
-    if share is not None and share < 1:
-        causes.invalid(field, share, "must be greater than 0")
-    if is_resource and share is None and "averageValue" not in target:
-        causes.required(field, "must set either a target raw value or a target utilization")
+            errors.invalid(f"{path}.target.{name}", target[name], "must be positive")
+    utilization, field_path = target.get("averageUtilization"), f"{path}.target.averageUtilization"
+    if utilization is not None and utilization < 1:
+        errors.invalid(field_path, utilization, "must be greater than 0")
+    if is_resource and utilization is None and "averageValue" not in target:
+        errors.required(field_path, "must set either a target raw value or a target utilization")
 
 
-def _check_rules(rules: Object, at: str, causes: FieldErrors) -> None:
-    window_s, field = rules.get("stabilizationWindowSeconds", 0), "stabilizationWindowSeconds"
+def _validate_scaling_rules(rules: HPAScalingRules, path: str, errors: FieldErrors) -> None:
+    window_s, field_path = rules.get("stabilizationWindowSeconds", 0), "stabilizationWindowSeconds"
     if window_s < 0:
-        causes.invalid(f"{at}.{field}", window_s, "must be greater than or equal to zero")
+        errors.invalid(f"{path}.{field_path}", window_s, "must be greater than or equal to zero")
     if window_s > _WINDOW_S_MAX:
-        text = f"must be less than or equal to {_WINDOW_S_MAX}"
-        causes.invalid(f"{at}.{field}", window_s, text)
-    if rules["selectPolicy"] not in _SELECTIONS:
-        causes.unsupported(f"{at}.selectPolicy", rules["selectPolicy"], _SELECTIONS)
+        detail = f"must be less than or equal to {_WINDOW_S_MAX}"
+        errors.invalid(f"{path}.{field_path}", window_s, detail)
+    if rules["selectPolicy"] not in _SELECT_POLICIES:
+        errors.unsupported(f"{path}.selectPolicy", rules["selectPolicy"], _SELECT_POLICIES)
     if not rules["policies"]:
-        causes.required(f"{at}.policies", "must specify at least one Policy")
-    for number, policy in enumerate(rules["policies"]):
-        place = f"{at}.policies[{number}]"
-        if policy["type"] not in _UNITS:
-            causes.unsupported(f"{place}.type", policy["type"], _UNITS)
+        errors.required(f"{path}.policies", "must specify at least one Policy")
+    for index, policy in enumerate(rules["policies"]):
+        policy_path = f"{path}.policies[{index}]"
+        if policy["type"] not in _POLICY_TYPES:
+            errors.unsupported(f"{policy_path}.type", policy["type"], _POLICY_TYPES)
         for name in ("value", "periodSeconds"):
             if policy[name] <= 0:
-                causes.invalid(f"{place}.{name}", policy[name], "must be greater than zero")
+                errors.invalid(f"{policy_path}.{name}", policy[name], "must be greater than zero")
         if policy["periodSeconds"] > _PERIOD_S_MAX:
-            text = f"must be less than or equal to {_PERIOD_S_MAX}"
-            causes.invalid(f"{place}.periodSeconds", policy["periodSeconds"], text)
+            detail = f"must be less than or equal to {_PERIOD_S_MAX}"
+            errors.invalid(f"{policy_path}.periodSeconds", policy["periodSeconds"], detail)

@@ -1,4 +1,4 @@
-"""The rules of CronJobs."""
+"""The strategy of CronJobs."""
 
 from __future__ import annotations
 
@@ -6,29 +6,31 @@ import copy
 from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
-from decube.parts.orchestrator.registry.strategies.base import Described
+from decube.parts.orchestrator.model.api import CronJob
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.workloads.jobs import (
-    check_job_spec,
     default_job_spec,
+    validate_job_spec,
 )
 from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
 from decube.parts.orchestrator.validation.pod_specs import default_pod_spec
-from decube.parts.orchestrator.validation.values import check_choice, check_not_negative
+from decube.parts.orchestrator.validation.values import validate_enum, validate_non_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _NAME_MAX: Final = 52
-_POLICIES: Final = ("Allow", "Forbid", "Replace")
+_CONCURRENCY_POLICIES: Final = ("Allow", "Forbid", "Replace")
 
 
-class CronJobs(Described):
-    """Jobs at certain times."""
+class CronJobStrategy(Strategy[CronJob]):
+    """The strategy of CronJobs."""
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults. Those of the Job follow when it is created."""
-        spec = item["spec"]
+    status_updates_metadata = True
+
+    def set_defaults(self, cron_job: CronJob) -> None:
+        """Set the defaults of the spec and the pod template. Each Job gets its own on creation."""
+        spec = cron_job["spec"]
         if not spec.get("concurrencyPolicy"):
             spec["concurrencyPolicy"] = "Allow"
         spec.setdefault("suspend", False)
@@ -36,59 +38,61 @@ class CronJobs(Described):
         spec.setdefault("failedJobsHistoryLimit", 1)
         default_pod_spec(spec["jobTemplate"]["spec"]["template"]["spec"])
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the spec."""
-        spec = item["spec"]
-        _check_schedule(spec.get("schedule", ""), causes)
-        check_not_negative(spec, ("startingDeadlineSeconds",), "spec", causes)
-        _check_zone(spec.get("timeZone"), causes)
-        check_choice(spec["concurrencyPolicy"], _POLICIES, "spec.concurrencyPolicy", causes)
-        job = copy.deepcopy(spec["jobTemplate"]["spec"])
-        default_job_spec(job)
-        check_job_spec(job, "spec.jobTemplate.spec", causes)
-        if "selector" in job:
-            text = "`selector` will be auto-generated"
-            causes.invalid("spec.jobTemplate.spec.selector", job["selector"], text)
-        if job["manualSelector"]:
-            field = "spec.jobTemplate.spec.manualSelector"
-            causes.unsupported(field, job["manualSelector"], ("nil", "false"))
+    def validate(self, cron_job: CronJob, errors: FieldErrors) -> None:
+        """Validate the schedule, the time zone, the policies and the Job template."""
+        spec = cron_job["spec"]
+        _validate_schedule(spec.get("schedule", ""), errors)
+        validate_non_negative(spec, ("startingDeadlineSeconds",), "spec", errors)
+        _validate_time_zone(spec.get("timeZone"), errors)
+        validate_enum(
+            spec["concurrencyPolicy"], _CONCURRENCY_POLICIES, "spec.concurrencyPolicy", errors
+        )
+        job_spec = copy.deepcopy(spec["jobTemplate"]["spec"])
+        default_job_spec(job_spec)
+        validate_job_spec(job_spec, "spec.jobTemplate.spec", errors)
+        if "selector" in job_spec:
+            detail = "`selector` will be auto-generated"
+            errors.invalid("spec.jobTemplate.spec.selector", job_spec["selector"], detail)
+        if job_spec["manualSelector"]:
+            path = "spec.jobTemplate.spec.manualSelector"
+            errors.unsupported(path, job_spec["manualSelector"], ("nil", "false"))
         limits = ("successfulJobsHistoryLimit", "failedJobsHistoryLimit")
-        check_not_negative(spec, limits, "spec", causes)
+        validate_non_negative(spec, limits, "spec", errors)
 
-    def validate_create(self, item: Object, causes: FieldErrors) -> None:
-        """Check also that the names of the Jobs will be valid."""
-        self.validate(item, causes)
-        name = item["metadata"].get("name", "")
+    def validate_create(self, cron_job: CronJob, errors: FieldErrors) -> None:
+        """Also validate that the name leaves room for the suffix of its Jobs' names."""
+        self.validate(cron_job, errors)
+        name = cron_job["metadata"].get("name", "")
         if len(name) > _NAME_MAX:
-            causes.invalid("metadata.name", name, f"must be no more than {_NAME_MAX} characters")
+            errors.invalid("metadata.name", name, f"must be no more than {_NAME_MAX} characters")
 
 
-def _check_schedule(text: str, causes: FieldErrors) -> None:
-    field = "spec.schedule"
-    if not text:
-        causes.required(field)
-    elif "TZ" in text:
-        fault = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
-        causes.invalid(field, text, fault)
+def _validate_schedule(schedule: str, errors: FieldErrors) -> None:
+    path = "spec.schedule"
+    if not schedule:
+        errors.required(path)
+    elif "TZ" in schedule:
+        detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
+        errors.invalid(path, schedule, detail)
     else:
         try:
-            Schedule(text)
+            Schedule(schedule)
         except ValueError as error:
-            causes.invalid(field, text, str(error))
+            errors.invalid(path, schedule, str(error))
 
 
-def _check_zone(name: str | None, causes: FieldErrors) -> None:
-    field = "spec.timeZone"
+def _validate_time_zone(name: str | None, errors: FieldErrors) -> None:
+    path = "spec.timeZone"
     if name is None:
         return
     if not name:
-        causes.invalid(field, name, "timeZone must be nil or non-empty string")
+        errors.invalid(path, name, "timeZone must be nil or non-empty string")
     elif name.lower() == "local":
-        place = "https://www.iana.org/time-zones"
-        text = f"timeZone must be an explicit time zone as defined in {place}"
-        causes.invalid(field, name, text)
+        url = "https://www.iana.org/time-zones"
+        detail = f"timeZone must be an explicit time zone as defined in {url}"
+        errors.invalid(path, name, detail)
     else:
         try:
             ZoneInfo(name)
         except (KeyError, ValueError, OSError):
-            causes.invalid(field, name, f"unknown time zone {name}")
+            errors.invalid(path, name, f"unknown time zone {name}")

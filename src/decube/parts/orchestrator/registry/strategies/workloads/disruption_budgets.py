@@ -1,37 +1,39 @@
-"""The rules of PodDisruptionBudgets."""
+"""The group `policy`: PodDisruptionBudgets."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.strategies.base import Described
-from decube.parts.orchestrator.registry.strategies.workloads.portions import (
-    check_not_above_all,
-    check_portion,
+from decube.parts.orchestrator.model.api import PodDisruptionBudget
+from decube.parts.orchestrator.registry.strategies.base import Strategy
+from decube.parts.orchestrator.validation.metadata import validate_label_selector
+from decube.parts.orchestrator.validation.values import (
+    validate_at_most_100_percent,
+    validate_int_or_percent,
 )
-from decube.parts.orchestrator.validation.selectors import check_selector
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_FIELDS: Final = ("minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy")
-_POLICIES: Final = frozenset({"AlwaysAllow", "IfHealthyBudget"})
+_SPEC_FIELDS: Final = ("minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy")
+_UNHEALTHY_POD_POLICIES: Final = frozenset({"AlwaysAllow", "IfHealthyBudget"})
 
 
-class DisruptionBudgets(Described):
-    """How many pods can be missing for reasons that can wait."""
+class PodDisruptionBudgetStrategy(Strategy[PodDisruptionBudget]):
+    """The strategy of PodDisruptionBudgets."""
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the spec."""
-        spec = item["spec"]
+    status_updates_metadata = True
+
+    def validate(self, budget: PodDisruptionBudget, errors: FieldErrors) -> None:
+        """Validate the spec, like `ValidatePodDisruptionBudgetSpec`."""
+        spec = budget["spec"]
         if "minAvailable" in spec and "maxUnavailable" in spec:
-            shown = {f"{name[0].upper()}{name[1:]}": spec.get(name) for name in _FIELDS}
-            causes.invalid("spec", shown, "minAvailable and maxUnavailable cannot be both set")
+            go_struct = {f"{name[0].upper()}{name[1:]}": spec.get(name) for name in _SPEC_FIELDS}
+            errors.invalid("spec", go_struct, "minAvailable and maxUnavailable cannot be both set")
         for name in ("minAvailable", "maxUnavailable"):
-            check_portion(spec.get(name), f"spec.{name}", causes)
-            check_not_above_all(spec.get(name), f"spec.{name}", causes)
-        check_selector(spec.get("selector"), "spec.selector", causes)
+            validate_int_or_percent(spec.get(name), f"spec.{name}", errors)
+            validate_at_most_100_percent(spec.get(name), f"spec.{name}", errors)
+        validate_label_selector(spec.get("selector"), "spec.selector", errors)
         policy = spec.get("unhealthyPodEvictionPolicy")
-        if policy is not None and policy not in _POLICIES:
-            causes.unsupported("spec.unhealthyPodEvictionPolicy", policy, _POLICIES)
+        if policy is not None and policy not in _UNHEALTHY_POD_POLICIES:
+            errors.unsupported("spec.unhealthyPodEvictionPolicy", policy, _UNHEALTHY_POD_POLICIES)

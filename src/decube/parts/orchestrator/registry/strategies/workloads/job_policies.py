@@ -1,145 +1,169 @@
-"""The policies of a Job: what the failure of a pod means, and when enough indexes succeeded."""
+"""Validation of a Job's `podFailurePolicy` and `successPolicy`."""
 
 from __future__ import annotations
 
 import re
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import OMITTED
 from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.duplicates import with_repeats
-from decube.parts.orchestrator.validation.values import check_form
+from decube.parts.orchestrator.validation.values import enumerate_duplicates, validate_format
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.model.api import (
+        JobSpec,
+        PodFailurePolicy,
+        PodFailurePolicyOnExitCodesRequirement,
+        PodFailurePolicyOnPodConditionsPattern,
+        SuccessPolicy,
+    )
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _RULES_MAX: Final = 20
-_VALUES_MAX: Final = 255
+_EXIT_CODES_MAX: Final = 255
 _PATTERNS_MAX: Final = 20
 _ACTIONS: Final = frozenset({"Count", "FailIndex", "FailJob", "Ignore"})
 _OPERATORS: Final = frozenset({"In", "NotIn"})
-_STATES: Final = frozenset({"False", "True", "Unknown"})
+_CONDITION_STATUSES: Final = frozenset({"False", "True", "Unknown"})
 _INDEXES: Final = re.compile(r"\d+(-\d+)?(,\d+(-\d+)?)*", re.ASCII)
 
 
-def check_failure_policy(spec: Object, policy: Object, at: str, causes: FieldErrors) -> None:
-    """Check the rules for failed pods."""
+def validate_pod_failure_policy(
+    spec: JobSpec, policy: PodFailurePolicy, path: str, errors: FieldErrors
+) -> None:
+    """Validate the rules of a Job's `podFailurePolicy`."""
     rules = policy.get("rules") or ()
     if len(rules) > _RULES_MAX:
-        causes.too_many(f"{at}.rules", len(rules), _RULES_MAX)
-    pod = spec["template"]["spec"]
+        errors.too_many(f"{path}.rules", len(rules), _RULES_MAX)
+    pod_spec = spec["template"]["spec"]
     names = {
-        one["name"] for title in ("containers", "initContainers") for one in pod.get(title) or ()
+        container["name"]
+        for containers_field in ("containers", "initContainers")
+        for container in pod_spec.get(containers_field) or ()
     }
-    for number, rule in enumerate(rules):
-        field, action = f"{at}.rules[{number}]", rule.get("action")
+    for index, rule in enumerate(rules):
+        rule_path, action = f"{path}.rules[{index}]", rule.get("action")
         if action == "FailIndex" and "backoffLimitPerIndex" not in spec:
-            text = "requires the backoffLimitPerIndex to be set"
-            causes.invalid(f"{field}.action", action, text)
+            detail = "requires the backoffLimitPerIndex to be set"
+            errors.invalid(f"{rule_path}.action", action, detail)
         else:
-            _check_word(action, _ACTIONS, f"{field}.action", causes)
+            _validate_required_enum(action, _ACTIONS, f"{rule_path}.action", errors)
         codes, patterns = rule.get("onExitCodes"), rule.get("onPodConditions") or ()
         if codes is not None:
-            _check_codes(codes, names, f"{field}.onExitCodes", causes)
+            _validate_on_exit_codes(codes, names, f"{rule_path}.onExitCodes", errors)
         if patterns:
-            _check_patterns(patterns, f"{field}.onPodConditions", causes)
+            _validate_on_pod_conditions(patterns, f"{rule_path}.onPodConditions", errors)
         if (codes is None) is not bool(patterns):
-            text = (
+            detail = (
                 "specifying both OnExitCodes and OnPodConditions is not supported"
                 if patterns
                 else "specifying one of OnExitCodes and OnPodConditions is required"
             )
-            causes.invalid(field, OMITTED, text)
+            errors.invalid(rule_path, OMITTED, detail)
 
 
-def _check_word(
-    value: str | None, choices: frozenset[str], field: str, causes: FieldErrors
+def _validate_required_enum(
+    value: str | None, allowed: frozenset[str], path: str, errors: FieldErrors
 ) -> None:
     if not value:
-        listed = " ".join(f'"{choice}"' for choice in sorted(choices))
-        causes.required(field, f"valid values: [{listed}]")
-    elif value not in choices:
-        causes.unsupported(field, value, choices)
+        listed = " ".join(f'"{choice}"' for choice in sorted(allowed))
+        errors.required(path, f"valid values: [{listed}]")
+    elif value not in allowed:
+        errors.unsupported(path, value, allowed)
 
 
-def _check_codes(codes: Object, names: set[str], at: str, causes: FieldErrors) -> None:
-    _check_word(codes.get("operator"), _OPERATORS, f"{at}.operator", causes)
+def _validate_on_exit_codes(
+    codes: PodFailurePolicyOnExitCodesRequirement,
+    container_names: set[str],
+    path: str,
+    errors: FieldErrors,
+) -> None:
+    _validate_required_enum(codes.get("operator"), _OPERATORS, f"{path}.operator", errors)
     name, values = codes.get("containerName"), codes.get("values") or []
-    if name is not None and name not in names:
-        text = "must be one of the container or initContainer names in the pod template"
-        causes.invalid(f"{at}.containerName", name, text)
+    if name is not None and name not in container_names:
+        detail = "must be one of the container or initContainer names in the pod template"
+        errors.invalid(f"{path}.containerName", name, detail)
     if not values:
-        causes.invalid(f"{at}.values", values, "at least one value is required")
-    elif len(values) > _VALUES_MAX:
-        causes.too_many(f"{at}.values", len(values), _VALUES_MAX)
-    for number, value, is_repeated in with_repeats(values):
+        errors.invalid(f"{path}.values", values, "at least one value is required")
+    elif len(values) > _EXIT_CODES_MAX:
+        errors.too_many(f"{path}.values", len(values), _EXIT_CODES_MAX)
+    for index, value, is_repeated in enumerate_duplicates(values):
         if codes.get("operator") == "In" and not value:
-            text = "must not be 0 for the In operator"
-            causes.invalid(f"{at}.values[{number}]", value, text)
+            detail = "must not be 0 for the In operator"
+            errors.invalid(f"{path}.values[{index}]", value, detail)
         if is_repeated:
-            causes.duplicate(f"{at}.values[{number}]", value)
+            errors.duplicate(f"{path}.values[{index}]", value)
     if any(first > second for first, second in pairwise(values)):
-        causes.invalid(f"{at}.values", values, "must be ordered")
+        errors.invalid(f"{path}.values", values, "must be ordered")
 
 
-def _check_patterns(patterns: list[dict[str, Any]], at: str, causes: FieldErrors) -> None:
+def _validate_on_pod_conditions(
+    patterns: Sequence[PodFailurePolicyOnPodConditionsPattern], path: str, errors: FieldErrors
+) -> None:
     if len(patterns) > _PATTERNS_MAX:
-        causes.too_many(at, len(patterns), _PATTERNS_MAX)
-    for number, pattern in enumerate(patterns):
-        field = f"{at}[{number}]"
-        check_form(pattern.get("type", ""), formats.qualified_name, f"{field}.type", causes)
-        _check_word(pattern.get("status"), _STATES, f"{field}.status", causes)
+        errors.too_many(path, len(patterns), _PATTERNS_MAX)
+    for index, pattern in enumerate(patterns):
+        field_path = f"{path}[{index}]"
+        validate_format(
+            pattern.get("type", ""), formats.qualified_name, f"{field_path}.type", errors
+        )
+        _validate_required_enum(
+            pattern.get("status"), _CONDITION_STATUSES, f"{field_path}.status", errors
+        )
 
 
-def check_success_policy(spec: Object, policy: Object, at: str, causes: FieldErrors) -> None:
-    """Check the rules for indexes that succeeded."""
+def validate_success_policy(
+    spec: JobSpec, policy: SuccessPolicy, path: str, errors: FieldErrors
+) -> None:
+    """Validate the rules of an indexed Job's `successPolicy`."""
     if spec["completionMode"] != "Indexed":
         names = ("SucceededIndexes", "SucceededCount")
-        shown = [
+        go_rules = [
             {name: rule.get(f"s{name[1:]}") for name in names} for rule in policy.get("rules") or ()
         ]
-        causes.invalid(at, {"Rules": shown}, "requires indexed completion mode")
+        errors.invalid(path, {"Rules": go_rules}, "requires indexed completion mode")
         return
     rules, completions = policy.get("rules") or (), spec.get("completions") or 0
     if not rules:
-        text = "at least one rules must be specified when the successPolicy is specified"
-        causes.required(f"{at}.rules", text)
+        detail = "at least one rules must be specified when the successPolicy is specified"
+        errors.required(f"{path}.rules", detail)
     if len(rules) > _RULES_MAX:
-        causes.too_many(f"{at}.rules", len(rules), _RULES_MAX)
-    for number, rule in enumerate(rules):
-        field, count = f"{at}.rules[{number}]", rule.get("succeededCount")
+        errors.too_many(f"{path}.rules", len(rules), _RULES_MAX)
+    for index, rule in enumerate(rules):
+        rule_path, count = f"{path}.rules[{index}]", rule.get("succeededCount")
         indexes = rule.get("succeededIndexes")
         if count is None and indexes is None:
-            text = "at least one of succeededCount or succeededIndexes must be specified"
-            causes.required(field, text)
-        fault = _fault_of_indexes(indexes or "", completions)
-        if fault:
-            text = f"error parsing succeededIndexes: {fault}"
-            causes.invalid(f"{field}.succeededIndexes", indexes, text)
+            detail = "at least one of succeededCount or succeededIndexes must be specified"
+            errors.required(rule_path, detail)
+        problem = _indexes_error(indexes or "", completions)
+        if problem:
+            detail = f"error parsing succeededIndexes: {problem}"
+            errors.invalid(f"{rule_path}.succeededIndexes", indexes, detail)
         if count is not None and not 0 <= count <= completions:
-            text = (
+            detail = (
                 f"must be less than or equal to {completions} (the number of specified completions)"
             )
-            causes.invalid(f"{field}.succeededCount", count, text)
-        listed = 0 if fault else len(parse_completion_indexes(indexes or "", completions))
-        if count is not None and indexes is not None and count > listed:
-            text = (
-                f"must be less than or equal to {listed} (the number of indexes in the specified "
+            errors.invalid(f"{rule_path}.succeededCount", count, detail)
+        index_count = 0 if problem else len(parse_completion_indexes(indexes or "", completions))
+        if count is not None and indexes is not None and count > index_count:
+            detail = (
+                f"must be less than or equal to {index_count} (the number of indexes in the specified "
                 "succeededIndexes field)"
             )
-            causes.invalid(f"{field}.succeededCount", count, text)
+            errors.invalid(f"{rule_path}.succeededCount", count, detail)
 
 
-def _fault_of_indexes(text: str, completions: int) -> str:
-    """Return what is wrong with indexes such as `1,3-5`."""
-    if not text:
+def _indexes_error(indexes: str, completions: int) -> str:
+    """Return the error message for completion indexes such as `1,3-5`, "" if they are valid."""
+    if not indexes:
         return ""
-    if not _INDEXES.fullmatch(text):
-        return f'cannot convert string to integer for index: "{text}"'
-    numbers = [int(number) for number in re.split("[,-]", text)]
+    if not _INDEXES.fullmatch(indexes):
+        return f'cannot convert string to integer for index: "{indexes}"'
+    numbers = [int(index) for index in re.split("[,-]", indexes)]
     if any(first >= second for first, second in pairwise(numbers)):
         return f"non-increasing order, previous: {numbers[0]}, current: {numbers[-1]}"
     return f'too large index: "{numbers[-1]}"' if numbers[-1] >= completions else ""

@@ -1,34 +1,35 @@
-"""The rules of Jobs."""
+"""The strategy of Jobs."""
 
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.model.label_selector import read_selector
+from decube.parts.orchestrator.model.api import Job
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Described
+from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_field
 from decube.parts.orchestrator.registry.strategies.workloads.job_policies import (
-    check_failure_policy,
-    check_success_policy,
+    validate_pod_failure_policy,
+    validate_success_policy,
 )
 from decube.parts.orchestrator.registry.strategies.workloads.templates import (
-    check_match,
-    check_same,
+    validate_immutable_fields,
+    validate_selector_matches_template,
 )
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
-from decube.parts.orchestrator.validation.selectors import check_selector
-from decube.parts.orchestrator.validation.values import check_not_negative
+from decube.parts.orchestrator.validation.metadata import validate_label_selector
+from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_template
+from decube.parts.orchestrator.validation.values import validate_non_negative
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import JobSpec, PodTemplateSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
-_LIMITLESS: Final = 2**31 - 1
+_INT32_MAX: Final = 2**31 - 1
 _NAME_LABELS: Final = ("job-name", "batch.kubernetes.io/job-name")
 _UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid")
-_NUMBERS: Final = (
+_NON_NEGATIVE_FIELDS: Final = (
     "parallelism",
     "completions",
     "activeDeadlineSeconds",
@@ -37,31 +38,37 @@ _NUMBERS: Final = (
     "backoffLimitPerIndex",
     "maxFailedIndexes",
 )
-_MODES: Final = ("NonIndexed", "Indexed")
+_COMPLETION_MODES: Final = ("NonIndexed", "Indexed")
 _PARALLELISM_MAX: Final = 100_000
-_REPLACEMENTS: Final = frozenset({"Failed", "TerminatingOrFailed"})
-_RESTARTS: Final = ("OnFailure", "Never")
-_IMMUTABLE: Final = ("selector", "completionMode", "podFailurePolicy", "backoffLimitPerIndex")
-_IMMUTABLE_TOO: Final = ("managedBy", "successPolicy")
-# What a suspended Job can change in its template, so that others decide where it runs.
-_PLACING: Final = ("nodeSelector", "tolerations", "schedulingGates", "affinity")
+_REPLACEMENT_POLICIES: Final = frozenset({"Failed", "TerminatingOrFailed"})
+_RESTART_POLICIES: Final = ("OnFailure", "Never")
+_IMMUTABLE_FIELDS: Final = (
+    "completionMode",
+    "podFailurePolicy",
+    "backoffLimitPerIndex",
+    "managedBy",
+    "successPolicy",
+)
+# Mutable in the template of a suspended Job, so that a queue controller can choose its nodes.
+_SCHEDULING_FIELDS: Final = ("nodeSelector", "tolerations", "schedulingGates", "affinity")
 
 
-class Jobs(Described):
-    """Pods that run until they succeed."""
+class JobStrategy(Strategy[Job]):
+    """The strategy of Jobs."""
 
+    status_updates_metadata = True
     orphans_by_default = True
 
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults."""
-        default_job_spec(item["spec"])
-        if "selector" in item["spec"]:
-            _copy_labels(item)
+    def set_defaults(self, job: Job) -> None:
+        """Set the defaults of the spec, like `SetDefaults_Job`."""
+        default_job_spec(job["spec"])
+        if "selector" in job["spec"]:
+            _default_labels(job)
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Select the pods by the id of the Job, unless a user chose a selector."""
-        super().prepare_for_create(item)
-        spec, metadata = item["spec"], item["metadata"]
+    def prepare_for_create(self, job: Job) -> None:
+        """Generate the selector and the pod labels from the uid, unless `manualSelector` is set."""
+        super().prepare_for_create(job)
+        spec, metadata = job["spec"], job["metadata"]
         if spec["manualSelector"]:
             return
         labels = spec["template"]["metadata"].setdefault("labels", {})
@@ -70,63 +77,60 @@ class Jobs(Described):
                 labels.setdefault(name, value)
         selected = spec.setdefault("selector", {}).setdefault("matchLabels", {})
         selected.setdefault(_UID_LABELS[1], metadata["uid"])
-        _copy_labels(item)
+        _default_labels(job)
 
-    def validate_create(self, item: Object, causes: FieldErrors) -> None:
-        """Check that the generated labels were not replaced."""
-        spec, metadata = item["spec"], item["metadata"]
+    def validate_create(self, job: Job, errors: FieldErrors) -> None:
+        """Also validate the generated selector and labels, like `validateGeneratedSelector`."""
+        spec, metadata = job["spec"], job["metadata"]
         if not spec["manualSelector"]:
             labels = spec["template"]["metadata"]["labels"]
             for names, value in ((_NAME_LABELS, metadata["name"]), (_UID_LABELS, metadata["uid"])):
                 for name in names:
                     if labels[name] != value:
-                        field, shown = (
-                            f"spec.template.metadata.labels[{name}]",
-                            sorted(labels.items()),
-                        )
-                        causes.invalid(field, dict(shown), f"must be '{value}'")
-            own = {**dict.fromkeys(_NAME_LABELS, metadata["name"])}
-            own |= dict.fromkeys(_UID_LABELS, metadata["uid"])
-            if not read_selector(spec["selector"]).matches(own):
-                causes.invalid("spec.selector", spec["selector"], "`selector` not auto-generated")
-        self.validate(item, causes)
+                        path = f"spec.template.metadata.labels[{name}]"
+                        errors.invalid(path, dict(sorted(labels.items())), f"must be '{value}'")
+            generated = dict.fromkeys(_NAME_LABELS, metadata["name"])
+            generated |= dict.fromkeys(_UID_LABELS, metadata["uid"])
+            if not read_selector(spec["selector"]).matches(generated):
+                errors.invalid("spec.selector", spec["selector"], "`selector` not auto-generated")
+        self.validate(job, errors)
 
-    def validate(self, item: Object, causes: FieldErrors) -> None:
-        """Check the spec, and that the names of the pods will be valid."""
-        spec, name = item["spec"], item["metadata"].get("name", "")
-        check_job_spec(spec, "spec", causes)
+    def validate(self, job: Job, errors: FieldErrors) -> None:
+        """Validate the spec, and that the hostnames of indexed pods are DNS labels."""
+        spec, name = job["spec"], job["metadata"].get("name", "")
+        validate_job_spec(spec, "spec", errors)
         if spec.get("selector") is None:
-            causes.required("spec.selector")
+            errors.required("spec.selector")
         else:
-            check_selector(spec["selector"], "spec.selector", causes)
-        check_match(spec, causes)
+            validate_label_selector(spec["selector"], "spec.selector", errors)
+        validate_selector_matches_template(spec, errors)
         if spec["completionMode"] == "Indexed" and spec.get("completions"):
-            longest = f"{name}-{spec['completions'] - 1}"
-            if formats.dns_label(longest):
-                text = f"will not able to create pod with invalid DNS label: {longest}"
-                causes.invalid("metadata.name", name, text)
+            last_hostname = f"{name}-{spec['completions'] - 1}"
+            if formats.dns_label(last_hostname):
+                detail = f"will not able to create pod with invalid DNS label: {last_hostname}"
+                errors.invalid("metadata.name", name, detail)
 
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check fields that cannot change."""
-        spec, old = item["spec"], before["spec"]
-        if spec.get("completions") != old.get("completions"):
+    def validate_transition(self, job: Job, old: Job, errors: FieldErrors) -> None:
+        """Validate that the immutable fields of the spec are unchanged."""
+        spec, old_spec = job["spec"], old["spec"]
+        if spec.get("completions") != old_spec.get("completions"):
             if spec["completionMode"] != "Indexed":
-                causes.invalid("spec.completions", spec.get("completions"), IMMUTABLE)
+                errors.invalid("spec.completions", spec.get("completions"), IMMUTABLE)
             elif spec.get("completions") not in (None, spec["parallelism"]):
-                text = "can only be modified in tandem with spec.parallelism"
-                causes.invalid("spec.completions", spec["completions"], text)
-        check_same(spec, old, _IMMUTABLE[:1], causes)
-        if spec["template"] != _allowed_template(item, before):
-            causes.invalid("spec.template", spec["template"], IMMUTABLE)
-        check_same(spec, old, (*_IMMUTABLE[1:], *_IMMUTABLE_TOO), causes)
+                detail = "can only be modified in tandem with spec.parallelism"
+                errors.invalid("spec.completions", spec["completions"], detail)
+        validate_immutable_fields(spec, old_spec, ("selector",), errors)
+        if spec["template"] != _allowed_template(job, old):
+            errors.invalid("spec.template", spec["template"], IMMUTABLE)
+        validate_immutable_fields(spec, old_spec, _IMMUTABLE_FIELDS, errors)
 
 
-def default_job_spec(spec: Object) -> None:
-    """Set the defaults of a Job's spec, also of one in a template."""
+def default_job_spec(spec: JobSpec) -> None:
+    """Set the defaults of the spec of a Job or Job template."""
     if "completions" not in spec and "parallelism" not in spec:
         spec["completions"] = 1
     spec.setdefault("parallelism", 1)
-    spec.setdefault("backoffLimit", _LIMITLESS if "backoffLimitPerIndex" in spec else 6)
+    spec.setdefault("backoffLimit", _INT32_MAX if "backoffLimitPerIndex" in spec else 6)
     spec.setdefault("completionMode", "NonIndexed")
     spec.setdefault("suspend", False)
     policy = spec.get("podFailurePolicy")
@@ -139,81 +143,77 @@ def default_job_spec(spec: Object) -> None:
     default_pod_spec(spec["template"]["spec"])
 
 
-def check_job_spec(spec: Object, at: str, causes: FieldErrors) -> None:
-    """Check a Job's spec, also one in a template."""
-    check_not_negative(spec, _NUMBERS, at, causes)
+def validate_job_spec(spec: JobSpec, path: str, errors: FieldErrors) -> None:
+    """Validate the spec of a Job or Job template, except for its selector."""
+    validate_non_negative(spec, _NON_NEGATIVE_FIELDS, path, errors)
     if "maxFailedIndexes" in spec and "backoffLimitPerIndex" not in spec:
-        causes.required(f"{at}.backoffLimitPerIndex", "when maxFailedIndexes is specified")
-    if spec["completionMode"] not in _MODES:
-        causes.unsupported(f"{at}.completionMode", spec["completionMode"], _MODES)
+        errors.required(f"{path}.backoffLimitPerIndex", "when maxFailedIndexes is specified")
+    if spec["completionMode"] not in _COMPLETION_MODES:
+        errors.unsupported(f"{path}.completionMode", spec["completionMode"], _COMPLETION_MODES)
     elif spec["completionMode"] == "Indexed":
-        _check_indexed(spec, at, causes)
+        _validate_indexed(spec, path, errors)
     else:
         for name in ("backoffLimitPerIndex", "maxFailedIndexes"):
             if name in spec:
-                causes.invalid(f"{at}.{name}", spec[name], "requires indexed completion mode")
+                errors.invalid(f"{path}.{name}", spec[name], "requires indexed completion mode")
     if policy := spec.get("podFailurePolicy"):
-        check_failure_policy(spec, policy, f"{at}.podFailurePolicy", causes)
-    if policy := spec.get("successPolicy"):
-        check_success_policy(spec, policy, f"{at}.successPolicy", causes)
+        validate_pod_failure_policy(spec, policy, f"{path}.podFailurePolicy", errors)
+    if success_policy := spec.get("successPolicy"):
+        validate_success_policy(spec, success_policy, f"{path}.successPolicy", errors)
     replacement = spec["podReplacementPolicy"]
-    allowed = frozenset({"Failed"}) if "podFailurePolicy" in spec else _REPLACEMENTS
+    allowed = frozenset({"Failed"}) if "podFailurePolicy" in spec else _REPLACEMENT_POLICIES
     if replacement not in allowed:
-        causes.unsupported(f"{at}.podReplacementPolicy", replacement, allowed)
-    check_template(spec["template"], f"{at}.template", causes)
-    _check_restarts(spec, f"{at}.template.spec.restartPolicy", causes)
+        errors.unsupported(f"{path}.podReplacementPolicy", replacement, allowed)
+    validate_pod_template(spec["template"], f"{path}.template", errors)
+    _validate_restart_policy(spec, f"{path}.template.spec.restartPolicy", errors)
 
 
-def _check_indexed(spec: Object, at: str, causes: FieldErrors) -> None:
-    completions, most = spec.get("completions"), spec.get("maxFailedIndexes")
+def _validate_indexed(spec: JobSpec, path: str, errors: FieldErrors) -> None:
+    completions, max_failed = spec.get("completions"), spec.get("maxFailedIndexes")
     if completions is None:
-        causes.required(f"{at}.completions", "when completion mode is Indexed")
+        errors.required(f"{path}.completions", "when completion mode is Indexed")
     if spec["parallelism"] > _PARALLELISM_MAX:
-        text = f"must be less than or equal to {_PARALLELISM_MAX} when completion mode is Indexed"
-        causes.invalid(f"{at}.parallelism", spec["parallelism"], text)
-    if most is not None and completions is not None and most > completions:
-        text = "must be less than or equal to completions"
-        causes.invalid(f"{at}.maxFailedIndexes", most, text)
+        detail = f"must be less than or equal to {_PARALLELISM_MAX} when completion mode is Indexed"
+        errors.invalid(f"{path}.parallelism", spec["parallelism"], detail)
+    if max_failed is not None and completions is not None and max_failed > completions:
+        detail = "must be less than or equal to completions"
+        errors.invalid(f"{path}.maxFailedIndexes", max_failed, detail)
 
 
-def _check_restarts(spec: Object, field: str, causes: FieldErrors) -> None:
+def _validate_restart_policy(spec: JobSpec, path: str, errors: FieldErrors) -> None:
     policy = spec["template"]["spec"]["restartPolicy"]
     if policy == "Always":
-        causes.required(field, 'valid values: "OnFailure", "Never"')
-    elif policy not in _RESTARTS:
-        causes.unsupported(field, policy, _RESTARTS)
+        errors.required(path, 'valid values: "OnFailure", "Never"')
+    elif policy not in _RESTART_POLICIES:
+        errors.unsupported(path, policy, _RESTART_POLICIES)
     elif "podFailurePolicy" in spec and policy != "Never":
-        text = 'only "Never" is supported when podFailurePolicy is specified'
-        causes.invalid(field, policy, text)
+        detail = 'only "Never" is supported when podFailurePolicy is specified'
+        errors.invalid(path, policy, detail)
 
 
-def _copy_labels(item: Object) -> None:
-    """Give a Job the labels of its template, unless it has others."""
-    labels = item["spec"]["template"]["metadata"].get("labels")
-    if labels and not item["metadata"].get("labels"):
-        item["metadata"]["labels"] = dict(labels)
+def _default_labels(job: Job) -> None:
+    """Default a Job's labels to those of its pod template."""
+    labels = job["spec"]["template"]["metadata"].get("labels")
+    if labels and not job["metadata"].get("labels"):
+        job["metadata"]["labels"] = dict(labels)
 
 
-def _allowed_template(item: Object, before: Object) -> Any:  # noqa: ANN401
-    """Return the template that a Job must keep. One that is suspended can run elsewhere."""
-    new, old = item["spec"]["template"], before["spec"]["template"]
-    is_idle = not before.get("status", {}).get("active") and not before["status"].get("startTime")
-    if not before["spec"].get("suspend") or not is_idle:
-        return old
-    allowed = copy.deepcopy(old)
+def _allowed_template(job: Job, old: Job) -> PodTemplateSpec:
+    """Return the template that an update must have: the old one plus any allowed changes.
+
+    A suspended Job that has not started may change its metadata, scheduling fields and resources.
+    """
+    template, old_template = job["spec"]["template"], old["spec"]["template"]
+    is_idle = not old.get("status", {}).get("active") and not old["status"].get("startTime")
+    if not old["spec"].get("suspend") or not is_idle:
+        return old_template
+    allowed = copy.deepcopy(old_template)
     for name in ("labels", "annotations"):
-        _copy(new["metadata"], allowed["metadata"], name)
-    for name in _PLACING:
-        _copy(new["spec"], allowed["spec"], name)
-    for title in ("containers", "initContainers"):
-        pairs = zip(new["spec"].get(title, ()), allowed["spec"].get(title, ()), strict=False)
-        for container, kept in pairs:
-            _copy(container, kept, "resources")
+        copy_field(allowed["metadata"], template["metadata"], name)
+    for name in _SCHEDULING_FIELDS:
+        copy_field(allowed["spec"], template["spec"], name)
+    for field in ("containers", "initContainers"):
+        pairs = zip(template["spec"].get(field, ()), allowed["spec"].get(field, ()), strict=False)
+        for container, allowed_container in pairs:
+            copy_field(allowed_container, container, "resources")
     return allowed
-
-
-def _copy(source: Object, target: Object, name: str) -> None:
-    if name in source:
-        target[name] = source[name]
-    else:
-        target.pop(name, None)

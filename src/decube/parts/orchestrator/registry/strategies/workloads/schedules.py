@@ -84,5 +84,5 @@ def _parse_interval(duration: str) -> timedelta:
     if not _DURATION.fullmatch(duration):
         raise ValueError(f"failed to parse duration @every {duration}")
     terms = _DURATION_TERM.findall(duration)
-    seconds = sum(float(number) * _UNITS_S[unit] for number, unit in terms)
+    seconds = sum(float(index) * _UNITS_S[unit] for index, unit in terms)
     return timedelta(seconds=max(1, int(seconds)))

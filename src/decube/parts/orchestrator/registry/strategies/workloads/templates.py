@@ -1,91 +1,92 @@
-"""What kinds that make pods from a template have in common."""
+"""Validation that workloads share: the selector, the pod template and immutable fields."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.kit.errors import Invalid
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.registry.strategies.base import Described
-from decube.parts.orchestrator.validation.pod_specs import check_template, default_pod_spec
-from decube.parts.orchestrator.validation.selectors import check_selector
+from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.registry.strategies.base import ObjectT, Strategy
+from decube.parts.orchestrator.validation.metadata import validate_label_selector
+from decube.parts.orchestrator.validation.pod_specs import validate_pod_template
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.parts.orchestrator.model.api import PodTemplateSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import Object
 
 _ALWAYS: Final = ("Always",)
 
 
-class PodOwner(Described):
-    """The rules of a kind with `spec.selector` and `spec.template`, whose pods always run.
+class WorkloadStrategy(Strategy[ObjectT]):
+    """The base strategy of the `apps` kinds that have `spec.selector` and `spec.template`."""
 
-    `immutable` has the fields of the spec that cannot change.
-    """
+    status_updates_metadata = True
+    immutable_fields: tuple[str, ...] = ("selector",)
 
-    defaults: ClassVar[dict[str, object]] = {}
-    immutable: tuple[str, ...] = ("selector",)
-
-    def set_defaults(self, item: Object) -> None:
-        """Set the defaults of the spec."""
-        spec = item["spec"]
-        for name, value in self.defaults.items():
-            spec.setdefault(name, value)
-        default_pod_spec(spec["template"]["spec"])
-
-    def validate_transition(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check fields that cannot change."""
-        check_same(item["spec"], before["spec"], self.immutable, causes)
+    def validate_transition(self, workload: ObjectT, old: ObjectT, errors: FieldErrors) -> None:
+        """Validate that the `immutable_fields` of the spec are unchanged."""
+        spec, old_spec = cast(Object, workload)["spec"], cast(Object, old)["spec"]
+        validate_immutable_fields(spec, old_spec, self.immutable_fields, errors)
 
 
-def check_same(spec: Object, before: Object, names: tuple[str, ...], causes: FieldErrors) -> None:
-    """Check that fields of a spec have not changed."""
-    for name in names:
-        if spec.get(name) != before.get(name):
-            causes.invalid(f"spec.{name}", spec.get(name), IMMUTABLE)
+def validate_immutable_fields(
+    spec: Mapping[str, object],
+    old_spec: Mapping[str, object],
+    fields: tuple[str, ...],
+    errors: FieldErrors,
+) -> None:
+    """Validate that the named fields of a spec are unchanged, like `ValidateImmutableField`."""
+    for field in fields:
+        if spec.get(field) != old_spec.get(field):
+            errors.invalid(f"spec.{field}", spec.get(field), IMMUTABLE)
 
 
-def check_selection(spec: Object, title: str, causes: FieldErrors) -> None:
-    """Check the selector, that it selects the pods of the template, and the template."""
-    selector, field, faults = spec.get("selector"), "spec.selector", len(causes)
+def validate_selector_and_template(spec: Mapping[str, Any], kind: str, errors: FieldErrors) -> None:
+    """Validate `spec.selector`, that it matches the template's labels, and the template."""
+    selector, path, error_count = spec.get("selector"), "spec.selector", len(errors)
     if selector is None:
-        causes.required(field)
+        errors.required(path)
     else:
-        check_selector(selector, field, causes)
+        validate_label_selector(selector, path, errors)
         if not selector:
-            causes.invalid(field, selector, f"empty selector is invalid for {title}")
-    if len(causes) > faults and selector:
-        causes.invalid(field, selector, "invalid label selector")
-    elif check_match(spec, causes, all_match=selector == {}):
-        check_template(spec["template"], "spec.template", causes)
+            errors.invalid(path, selector, f"empty selector is invalid for {kind}")
+    if len(errors) > error_count and selector:
+        errors.invalid(path, selector, "invalid label selector")
+    elif validate_selector_matches_template(spec, errors, skip_match=selector == {}):
+        validate_pod_template(spec["template"], "spec.template", errors)
 
 
-def check_match(spec: Object, causes: FieldErrors, *, all_match: bool = False) -> bool:
-    """Check that the selector has the pods of the template. Return whether it can be read."""
+def validate_selector_matches_template(
+    spec: Mapping[str, Any], errors: FieldErrors, *, skip_match: bool = False
+) -> bool:
+    """Validate that the selector matches the template's labels; return whether it parses."""
     labels, selector = spec["template"]["metadata"].get("labels"), spec.get("selector")
     try:
         matches = selector is not None and read_selector(selector).matches(labels or {})
     except Invalid:
-        causes.invalid("spec.selector", selector, "invalid label selector")
+        errors.invalid("spec.selector", selector, "invalid label selector")
         return False
-    if not matches and not all_match:
-        shown = None if labels is None else dict(sorted(labels.items()))
-        text = "`selector` does not match template `labels`"
-        causes.invalid("spec.template.metadata.labels", shown, text)
+    if not matches and not skip_match:
+        sorted_labels = None if labels is None else dict(sorted(labels.items()))
+        detail = "`selector` does not match template `labels`"
+        errors.invalid("spec.template.metadata.labels", sorted_labels, detail)
     return True
 
 
-def shown_strategy(strategy: Object) -> Object:
-    """Return a strategy of an unknown type as Kubernetes shows it in messages."""
+def update_strategy_as_go(strategy: Mapping[str, object]) -> Object:
+    """Return an update strategy with Go's field names, as Kubernetes' errors show it."""
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 
 
-def check_always(spec: Object, title: str, causes: FieldErrors) -> None:
-    """Check that the pods of a template run until they are deleted."""
-    pod, field = spec["template"]["spec"], "spec.template.spec"
-    if pod["restartPolicy"] not in _ALWAYS:
-        causes.unsupported(f"{field}.restartPolicy", pod["restartPolicy"], _ALWAYS)
-    if "activeDeadlineSeconds" in pod:
-        text = f"activeDeadlineSeconds in {title} is not Supported"
-        causes.forbidden(f"{field}.activeDeadlineSeconds", text)
+def validate_long_running(template: PodTemplateSpec, kind: str, errors: FieldErrors) -> None:
+    """Validate that a template has `restartPolicy: Always` and no `activeDeadlineSeconds`."""
+    pod_spec, path = template["spec"], "spec.template.spec"
+    if pod_spec["restartPolicy"] not in _ALWAYS:
+        errors.unsupported(f"{path}.restartPolicy", pod_spec["restartPolicy"], _ALWAYS)
+    if "activeDeadlineSeconds" in pod_spec:
+        detail = f"activeDeadlineSeconds in {kind} is not Supported"
+        errors.forbidden(f"{path}.activeDeadlineSeconds", detail)

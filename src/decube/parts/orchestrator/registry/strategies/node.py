@@ -1,0 +1,24 @@
+"""The group `node.k8s.io`: RuntimeClasses."""
+
+from __future__ import annotations
+
+from decube.parts.orchestrator.model.api import RuntimeClass
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import validate_format
+
+
+class RuntimeClassStrategy(StatuslessStrategy[RuntimeClass]):
+    """The strategy of RuntimeClasses."""
+
+    def validate(self, runtime_class: RuntimeClass, errors: FieldErrors) -> None:
+        """Validate that `handler` is a DNS label."""
+        validate_format(runtime_class["handler"], formats.dns_label, "handler", errors)
+
+    def validate_transition(
+        self, runtime_class: RuntimeClass, old: RuntimeClass, errors: FieldErrors
+    ) -> None:
+        """Validate that `handler` is unchanged."""
+        if runtime_class["handler"] != old["handler"]:
+            errors.invalid("handler", runtime_class["handler"], IMMUTABLE)
