@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.admission.plugins.priority import SYSTEM
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.records import namespaces_of_pods
 from decube.parts.orchestrator.registry.storage.transactions import revision_equals
-from decube.parts.orchestrator.registry.strategies.api_services import local_api_service
+from decube.parts.orchestrator.registry.strategies.apiregistration import local_api_service
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

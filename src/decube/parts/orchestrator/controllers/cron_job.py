@@ -23,7 +23,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.workloads.adoption import OwnerPlanner
 from decube.parts.orchestrator.model.kinds import CRON_JOBS, JOBS
 from decube.parts.orchestrator.model.metadata import controller_reference, name_of
-from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
+from decube.parts.orchestrator.registry.strategies.batch.schedules import Schedule
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.plan import Step

@@ -34,7 +34,7 @@ from decube.parts.orchestrator.registry.storage.transactions import (
     row_in,
 )
 from decube.parts.orchestrator.registry.storage.versioned_store import as_written, store_for
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.parts.orchestrator.validation.metadata import (
     generate_name,

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.registry.storage.unreadable import (
     unreadable_reason,
 )
 from decube.parts.orchestrator.registry.storage.versioned_store import store_for
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.store.types import Delete, KeyRange, Put
 
 if TYPE_CHECKING:

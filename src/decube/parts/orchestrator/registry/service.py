@@ -50,8 +50,8 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
     has_old_rows,
     store_for,
 )
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
-from decube.parts.orchestrator.registry.strategies.core.priority_classes import SYSTEM_PRIORITIES
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 from decube.parts.orchestrator.registry.weights import weight_of
 from decube.parts.orchestrator.validation.metadata import (
     preserve_system_fields,

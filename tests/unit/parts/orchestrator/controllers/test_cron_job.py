@@ -12,7 +12,7 @@ from tests.support.controllers import world_of
 from decube.parts.orchestrator.controllers.cron_job import SCHEDULED, CronJobs
 from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan, Remove
 from decube.parts.orchestrator.model.metadata import controller_reference
-from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
+from decube.parts.orchestrator.registry.strategies.batch.schedules import Schedule
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 10, 2, 30, tzinfo=UTC)

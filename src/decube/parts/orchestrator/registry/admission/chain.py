@@ -51,7 +51,7 @@ from decube.parts.orchestrator.registry.admission.webhooks.dispatcher import Web
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
 from decube.parts.orchestrator.registry.custom.schema.schema_validation import check_schema
-from decube.parts.orchestrator.registry.strategies.admission.webhooks import (
+from decube.parts.orchestrator.registry.strategies.admissionregistration.webhooks import (
     validate_client_config,
     validate_review_versions,
 )
@@ -23,6 +23,21 @@ if TYPE_CHECKING:
 CLEANUP_FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
 _APPROVAL: Final = "api-approved.kubernetes.io"
 _PROTECTED: Final = (".k8s.io", ".kubernetes.io")
+_COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
+_COLUMN_FORMATS: Final = (
+    "byte", "date", "date-time", "double", "float", "int32", "int64", "password"
+)  # fmt: skip
+_AT_ROOT: Final = frozenset(
+    {
+        "description", "type", "format", "title", "maximum", "exclusiveMaximum", "minimum",
+        "exclusiveMinimum", "maxLength", "minLength", "pattern", "maxItems", "minItems",
+        "uniqueItems", "multipleOf", "required", "items", "properties", "externalDocs", "example",
+        "x-kubernetes-preserve-unknown-fields", "x-kubernetes-validations",
+    }
+)  # fmt: skip
+_MAX: Final = 8
+_PATH: Final = re.compile(r"(\.[A-Za-z_][A-Za-z0-9_-]*)+")
+_TYPES: Final = ("string", "boolean", "integer")
 
 
 class CustomResourceDefinitionStrategy(Strategy):
@@ -108,22 +123,6 @@ def _add_stored_version(item: Object) -> None:
     stored = status.get("storedVersions") or []
     new = [one["name"] for one in item["spec"]["versions"] or () if one["storage"]][:1]
     status["storedVersions"] = [*stored, *(name for name in new if name not in stored)]
-
-
-# MERGED Checks the spec of CustomResourceDefinitions.
-
-_COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
-_COLUMN_FORMATS: Final = (
-    "byte", "date", "date-time", "double", "float", "int32", "int64", "password"
-)  # fmt: skip
-_AT_ROOT: Final = frozenset(
-    {
-        "description", "type", "format", "title", "maximum", "exclusiveMaximum", "minimum",
-        "exclusiveMinimum", "maxLength", "minLength", "pattern", "maxItems", "minItems",
-        "uniqueItems", "multipleOf", "required", "items", "properties", "externalDocs", "example",
-        "x-kubernetes-preserve-unknown-fields", "x-kubernetes-validations",
-    }
-)  # fmt: skip
 
 
 def check_spec(spec: Object, causes: FieldErrors) -> None:
@@ -269,13 +268,6 @@ def _check_column(column: dict[str, Any], path: str, causes: FieldErrors) -> Non
             parse_path(text)
         except ValueError as error:
             causes.invalid(f"{path}.JSONPath", text, f"is not supported: {error}")
-
-
-# MERGED Fields of custom objects that lists and watches can select by.
-
-_MAX: Final = 8
-_PATH: Final = re.compile(r"(\.[A-Za-z_][A-Za-z0-9_-]*)+")
-_TYPES: Final = ("string", "boolean", "integer")
 
 
 def check_selectable(version: Object, path: str, causes: FieldErrors) -> None:

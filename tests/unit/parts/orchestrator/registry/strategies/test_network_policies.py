@@ -8,7 +8,7 @@ import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
 POLICIES = strategy_of(kind_of("networking.k8s.io/v1", "NetworkPolicy"))
 

@@ -10,7 +10,7 @@ import pytest
 from decube.access.users import User
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
 ADDRESSES = strategy_of(kind_of("networking.k8s.io/v1", "IPAddress"))
 RANGES = strategy_of(kind_of("networking.k8s.io/v1", "ServiceCIDR"))

@@ -10,7 +10,7 @@ import pytest
 from decube.kit.certificate_authority import LeafRequest, Validity, issue, make_authority
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.strategies.all import strategy_of
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
 RULES = strategy_of(kind_of("certificates.k8s.io/v1", "ClusterTrustBundle"))
 VALIDITY = Validity(datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=1))

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
-from decube.parts.orchestrator.registry.strategies.ingresses import INGRESS_CLASS_ANNOTATION
+from decube.parts.orchestrator.registry.strategies.networking import INGRESS_CLASS_ANNOTATION
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind

@@ -6,9 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, PRIORITY_CLASSES
-from decube.parts.orchestrator.registry.strategies.core.priority_classes import (
-    SYSTEM_PRIORITIES,
-)
+from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object

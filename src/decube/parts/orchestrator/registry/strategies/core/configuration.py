@@ -6,7 +6,7 @@ import base64
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.json_documents import decode_json
-from decube.parts.orchestrator.model.api import ConfigMap, Secret
+from decube.parts.orchestrator.model.api import ConfigMap, Secret, ServiceAccount
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
@@ -62,19 +62,19 @@ class SecretStrategy(StatuslessStrategy[Secret]):
 
     def validate(self, secret: Secret, errors: FieldErrors) -> None:
         """Validate the keys, the size, and the keys that the Secret's `type` requires."""
-        data, secret_type = secret.get("data", {}), secret["type"]
+        data, type_name = secret.get("data", {}), secret["type"]
         _validate_keys(data, "data", errors)
         if _decoded_size(data) > _BYTES_MAX:
             errors.too_long("data", _BYTES_MAX)
-        for key in _REQUIRED_KEYS_BY_TYPE.get(secret_type, ()):
+        for key in _REQUIRED_KEYS_BY_TYPE.get(type_name, ()):
             if key not in data:
                 errors.required(f"data[{key}]")
             elif key.startswith(".docker"):
                 _validate_json_object(data[key], f"data[{key}]", errors)
-        if secret_type == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
+        if type_name == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
             errors.required("data[username]")
             errors.required("data[password]")
-        if secret_type == "kubernetes.io/service-account-token" and not (
+        if type_name == "kubernetes.io/service-account-token" and not (
             secret["metadata"].get("annotations", {}).get(_SERVICE_ACCOUNT_ANNOTATION)
         ):
             errors.required(f"metadata.annotations[{_SERVICE_ACCOUNT_ANNOTATION}]")
@@ -119,3 +119,15 @@ def _validate_immutable_data(
     for field in fields:
         if obj.get(field) != old.get(field):
             errors.forbidden(field, _IMMUTABLE_DATA)
+
+
+class ServiceAccountStrategy(StatuslessStrategy[ServiceAccount]):
+    """The strategy of ServiceAccounts."""
+
+    def set_defaults(self, account: ServiceAccount) -> None:
+        """Reduce each reference in `secrets` to its name."""
+        if "secrets" in account:
+            account["secrets"] = [
+                {"name": secret["name"]} if secret.get("name") else {}
+                for secret in account["secrets"]
+            ]

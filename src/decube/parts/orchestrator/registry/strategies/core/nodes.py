@@ -62,7 +62,7 @@ class NodeStrategy(CoreStrategy[Node]):
             change = "modified" if spec.get("providerID") else "cleared"
             errors.invalid("spec.providerID", None, f"field cannot be {change} once set")
 
-    def validate_status_update(self, node: Node, old: Node, errors: FieldErrors) -> None:  # noqa: ARG002
+    def validate_status_update(self, node: Node, _old: Node, errors: FieldErrors) -> None:
         """Validate the resource quantities, and that the addresses are unique."""
         _validate_node_resources(node["status"], errors)
         addresses = node["status"].get("addresses", [])

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.api import PodTemplate, ReplicationController
 from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, StatuslessStrategy
-from decube.parts.orchestrator.registry.strategies.workloads.templates import validate_long_running
+from decube.parts.orchestrator.registry.strategies.pod_templates import validate_long_running
 from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_template
 from decube.parts.orchestrator.validation.values import validate_non_negative
 
@@ -66,8 +66,8 @@ class ReplicationControllerStrategy(CoreStrategy[ReplicationController]):
         validate_long_running(template, "ReplicationController", errors)
 
     def validate_status_update(
-        self, controller: ReplicationController, old: ReplicationController, errors: FieldErrors
-    ) -> None:  # noqa: ARG002
+        self, controller: ReplicationController, _old: ReplicationController, errors: FieldErrors
+    ) -> None:
         """Validate that the replica counts are consistent with each other."""
         status = controller["status"]
         validate_non_negative(status, ("replicas", *_REPLICA_SUBCOUNTS), "status", errors)

@@ -5,17 +5,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.validation.formats import qualified_name
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
+    from decube.parts.orchestrator.model.api import MatchCondition
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _SELECTORS: Final = ("namespaceSelector", "objectSelector")
 _OPERATIONS: Final = frozenset({"*", "CREATE", "UPDATE", "DELETE", "CONNECT"})
 _SCOPES: Final = frozenset({"*", "Cluster", "Namespaced"})
 _MATCH_POLICIES: Final = frozenset({"Exact", "Equivalent"})
+_MATCH_CONDITIONS_MAX: Final = 64
 
 
 def default_match_criteria(criteria: Mapping[str, Any], *rule_fields: str) -> None:
@@ -90,3 +93,24 @@ def _validate_resources(resources: list[str], path: str, errors: FieldErrors) ->
     if "*" in resources and any("/" not in name and name != "*" for name in resources):
         detail = "if '*' is present, must not specify other resources without subresources"
         errors.invalid(path, resources, detail)
+
+
+def validate_match_conditions(
+    conditions: Sequence[MatchCondition], path: str, errors: FieldErrors
+) -> None:
+    """Validate `matchConditions`, without compiling their CEL expressions."""
+    if len(conditions) > _MATCH_CONDITIONS_MAX:
+        errors.too_many(path, len(conditions), _MATCH_CONDITIONS_MAX)
+        return
+    names = set()
+    for index, condition in enumerate(conditions):
+        condition_path, name = f"{path}[{index}]", condition.get("name") or ""
+        if not (condition.get("expression") or "").strip():
+            errors.required(f"{condition_path}.expression")
+        if not name:
+            errors.required(f"{condition_path}.name")
+        elif problem := qualified_name(name):
+            errors.invalid(f"{condition_path}.name", name, problem)
+        if name and name in names:
+            errors.duplicate(f"{condition_path}.name", name)
+        names.add(name)

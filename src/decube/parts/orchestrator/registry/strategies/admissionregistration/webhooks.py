@@ -6,13 +6,11 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from decube.parts.orchestrator.model.api import MutatingWebhookConfiguration
-from decube.parts.orchestrator.registry.strategies.admission.choices import (
+from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
     default_match_criteria,
+    validate_match_conditions,
     validate_match_criteria,
     validate_rule_with_operations,
-)
-from decube.parts.orchestrator.registry.strategies.admission.conditions import (
-    validate_match_conditions,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats

@@ -8,11 +8,11 @@ from zoneinfo import ZoneInfo
 
 from decube.parts.orchestrator.model.api import CronJob
 from decube.parts.orchestrator.registry.strategies.base import Strategy
-from decube.parts.orchestrator.registry.strategies.workloads.jobs import (
+from decube.parts.orchestrator.registry.strategies.batch.jobs import (
     default_job_spec,
     validate_job_spec,
 )
-from decube.parts.orchestrator.registry.strategies.workloads.schedules import Schedule
+from decube.parts.orchestrator.registry.strategies.batch.schedules import Schedule
 from decube.parts.orchestrator.validation.pod_specs import default_pod_spec
 from decube.parts.orchestrator.validation.values import validate_enum, validate_non_negative
 

@@ -9,11 +9,11 @@ from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.api import Job
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_field
-from decube.parts.orchestrator.registry.strategies.workloads.job_policies import (
+from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
     validate_pod_failure_policy,
     validate_success_policy,
 )
-from decube.parts.orchestrator.registry.strategies.workloads.templates import (
+from decube.parts.orchestrator.registry.strategies.pod_templates import (
     validate_immutable_fields,
     validate_selector_matches_template,
 )

@@ -33,7 +33,7 @@ class PriorityClassStrategy(Strategy[PriorityClass]):
         name, value = priority_class["metadata"].get("name", ""), priority_class["value"]
         if name.startswith(_SYSTEM_PREFIX):
             if SYSTEM_PRIORITIES.get(name) != value or priority_class.get("globalDefault"):
-                detail = f"priority class names with '{_SYSTEM_PREFIX}' prefix are reserved for system use"
+                detail = "priority class names with 'system-' prefix are reserved for system use"
                 errors.forbidden("metadata.name", f"{detail} only")
         elif value > _USER_PRIORITY_MAX:
             detail = f"maximum allowed value of a user defined priority is {_USER_PRIORITY_MAX}"

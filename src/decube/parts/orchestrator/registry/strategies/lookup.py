@@ -1,90 +1,85 @@
 """Maps each kind to its strategy."""
 
 from __future__ import annotations
-from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import CustomResourceDefinitionStrategy
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.strategies.addresses import (
-    IPAddressStrategy,
-    ServiceCIDRStrategy,
-)
-from decube.parts.orchestrator.registry.strategies.admission.mutating_policies import (
+from decube.parts.orchestrator.registry.strategies.admissionregistration.policies import (
     MutatingAdmissionPolicyBindingStrategy,
     MutatingAdmissionPolicyStrategy,
-)
-from decube.parts.orchestrator.registry.strategies.admission.policies import (
     ValidatingAdmissionPolicyBindingStrategy,
     ValidatingAdmissionPolicyStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.admission.webhooks import (
+from decube.parts.orchestrator.registry.strategies.admissionregistration.webhooks import (
     WebhookConfigurationStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.api_services import APIServiceStrategy
+from decube.parts.orchestrator.registry.strategies.apiregistration import APIServiceStrategy
+from decube.parts.orchestrator.registry.strategies.apps import (
+    ControllerRevisionStrategy,
+    DaemonSetStrategy,
+    DeploymentStrategy,
+    ReplicaSetStrategy,
+    StatefulSetStrategy,
+)
+from decube.parts.orchestrator.registry.strategies.autoscaling import (
+    HorizontalPodAutoscalerStrategy,
+)
 from decube.parts.orchestrator.registry.strategies.base import (
     StatuslessStrategy,
     Strategy,
 )
+from decube.parts.orchestrator.registry.strategies.batch.cron_jobs import CronJobStrategy
+from decube.parts.orchestrator.registry.strategies.batch.jobs import JobStrategy
 from decube.parts.orchestrator.registry.strategies.certificates import (
     CertificateSigningRequestStrategy,
+    ClusterTrustBundleStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.core.accounts import ServiceAccountStrategy
-from decube.parts.orchestrator.registry.strategies.core.claims import PersistentVolumeClaimStrategy
+from decube.parts.orchestrator.registry.strategies.coordination import LeaseStrategy
 from decube.parts.orchestrator.registry.strategies.core.configuration import (
     ConfigMapStrategy,
     SecretStrategy,
+    ServiceAccountStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.core.endpoint_slices import EndpointSliceStrategy
 from decube.parts.orchestrator.registry.strategies.core.endpoints import EndpointsStrategy
 from decube.parts.orchestrator.registry.strategies.core.events import (
     CoreEventStrategy,
     EventsV1Strategy,
 )
-from decube.parts.orchestrator.registry.strategies.core.limits import LimitRangeStrategy
 from decube.parts.orchestrator.registry.strategies.core.namespaces import NamespaceStrategy
 from decube.parts.orchestrator.registry.strategies.core.nodes import NodeStrategy
 from decube.parts.orchestrator.registry.strategies.core.pods import PodStrategy
-from decube.parts.orchestrator.registry.strategies.core.priority_classes import (
-    PriorityClassStrategy,
+from decube.parts.orchestrator.registry.strategies.core.quotas import (
+    LimitRangeStrategy,
+    ResourceQuotaStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.core.quotas import ResourceQuotaStrategy
 from decube.parts.orchestrator.registry.strategies.core.replication_controllers import (
     PodTemplateStrategy,
     ReplicationControllerStrategy,
 )
 from decube.parts.orchestrator.registry.strategies.core.services import ServiceStrategy
-from decube.parts.orchestrator.registry.strategies.core.storage import PersistentVolumeStrategy
-from decube.parts.orchestrator.registry.strategies.ingresses import (
+from decube.parts.orchestrator.registry.strategies.core.volumes import (
+    PersistentVolumeClaimStrategy,
+    PersistentVolumeStrategy,
+)
+from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
+    CustomResourceDefinitionStrategy,
+)
+from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
+from decube.parts.orchestrator.registry.strategies.discovery import EndpointSliceStrategy
+from decube.parts.orchestrator.registry.strategies.networking import (
     IngressClassStrategy,
     IngressStrategy,
+    IPAddressStrategy,
+    NetworkPolicyStrategy,
+    ServiceCIDRStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.network_policies import NetworkPolicyStrategy
 from decube.parts.orchestrator.registry.strategies.node import RuntimeClassStrategy
-from decube.parts.orchestrator.registry.strategies.roles import RoleBindingStrategy, RoleStrategy
-from decube.parts.orchestrator.registry.strategies.small_kinds import LeaseStrategy
-from decube.parts.orchestrator.registry.strategies.storage_classes import (
+from decube.parts.orchestrator.registry.strategies.policy import PodDisruptionBudgetStrategy
+from decube.parts.orchestrator.registry.strategies.rbac import RoleBindingStrategy, RoleStrategy
+from decube.parts.orchestrator.registry.strategies.scheduling import PriorityClassStrategy
+from decube.parts.orchestrator.registry.strategies.storage import (
     CSIDriverStrategy,
     StorageClassStrategy,
-)
-from decube.parts.orchestrator.registry.strategies.trust_bundles import ClusterTrustBundleStrategy
-from decube.parts.orchestrator.registry.strategies.workloads.autoscalers import (
-    HorizontalPodAutoscalerStrategy,
-)
-from decube.parts.orchestrator.registry.strategies.workloads.cron_jobs import CronJobStrategy
-from decube.parts.orchestrator.registry.strategies.workloads.daemon_sets import (
-    ControllerRevisionStrategy,
-    DaemonSetStrategy,
-)
-from decube.parts.orchestrator.registry.strategies.workloads.deployments import (
-    DeploymentStrategy,
-    ReplicaSetStrategy,
-)
-from decube.parts.orchestrator.registry.strategies.workloads.disruption_budgets import (
-    PodDisruptionBudgetStrategy,
-)
-from decube.parts.orchestrator.registry.strategies.workloads.jobs import JobStrategy
-from decube.parts.orchestrator.registry.strategies.workloads.stateful_sets import (
-    StatefulSetStrategy,
 )
 
 if TYPE_CHECKING:
@@ -176,5 +171,5 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
 def strategy_of(kind: ResourceKind) -> Strategy:
     """Return the strategy of a built-in or custom kind."""
     if kind.custom is not None:
-        return 
+        return CustomResourceStrategy(kind.custom)
     return _BY_GROUP.get(kind.group, {}).get(kind.resource, _DEFAULT)

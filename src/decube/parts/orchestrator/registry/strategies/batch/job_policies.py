@@ -148,10 +148,10 @@ def validate_success_policy(
                 f"must be less than or equal to {completions} (the number of specified completions)"
             )
             errors.invalid(f"{rule_path}.succeededCount", count, detail)
-        index_count = 0 if problem else len(parse_completion_indexes(indexes or "", completions))
-        if count is not None and indexes is not None and count > index_count:
+        listed = 0 if problem else len(parse_completion_indexes(indexes or "", completions))
+        if count is not None and indexes is not None and count > listed:
             detail = (
-                f"must be less than or equal to {index_count} (the number of indexes in the specified "
+                f"must be less than or equal to {listed} (the number of indexes in the specified "
                 "succeededIndexes field)"
             )
             errors.invalid(f"{rule_path}.succeededCount", count, detail)

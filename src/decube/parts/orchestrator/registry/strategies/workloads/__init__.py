@@ -1,1 +1,0 @@
-"""The rules of the groups `apps`, `batch`, `policy` and `autoscaling`."""
