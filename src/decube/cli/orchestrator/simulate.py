@@ -23,7 +23,7 @@ from decube.kit.errors import AlreadyExists, Invalid
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.simulation.nodes import NodeShape
-    from decube.parts.orchestrator.simulation.trial import Trial
+    from decube.parts.orchestrator.simulation.trial import TrialResult
 
 app = App(name="simulate", help="Try the orchestrator without machines.", version_flags=[])
 app.command(runtime)
@@ -151,11 +151,11 @@ async def _try_out(
     count: int,
     objects: list[tuple[str, dict[str, Any]]],
     registered: Callable[[int], None],
-) -> "Trial":
+) -> "TrialResult":
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.discovery import read_kinds
     from decube.client.kubernetes.kubeconfig import load_client_config
-    from decube.parts.orchestrator.simulation.trial import try_out, wait_until_ready
+    from decube.parts.orchestrator.simulation.trial import run_trial, wait_until_ready
 
     api = KubernetesClient(load_client_config(kubeconfig))
     await wait_until_ready(api)
@@ -169,6 +169,6 @@ async def _try_out(
             await apply_one(api, manifest, force=False, dry_run=False)
 
     try:
-        return await try_out(api, shape, count, create, registered)
+        return await run_trial(api, shape, count, create, registered)
     finally:
         api.close()

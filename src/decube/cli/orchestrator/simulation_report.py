@@ -6,10 +6,10 @@ from decube.cli.output import print_line
 from decube.cli.table import print_table
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.simulation.trial import Trial
+    from decube.parts.orchestrator.simulation.trial import TrialResult
 
 
-def print_report(trial: "Trial") -> None:
+def print_report(trial: "TrialResult") -> None:
     """Print how the pods were placed, how full the nodes are, and why pods wait."""
     usage, seconds = trial
     placed = usage.running + usage.ended

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Container
 
+_WILDCARD_HOST_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
+
 
 class AllocationRange(NamedTuple):
     """A range of cluster IPs or node ports. Its first `static_band` values are the lower band."""
@@ -80,3 +82,8 @@ DNS_ADDRESS: Final = CLUSTER_IPS.format(CLUSTER_IPS.first + 9)
 """The cluster IP of the Service `kube-dns`."""
 SERVICE_NAME: Final = "kubernetes.io/service-name"
 """The label that names the Service of an EndpointSlice."""
+
+
+def host_ips_overlap(left: str, right: str) -> bool:
+    """Return whether two `hostIP`s conflict on the same host port: equal, or one a wildcard."""
+    return left in _WILDCARD_HOST_IPS or right in _WILDCARD_HOST_IPS or left == right

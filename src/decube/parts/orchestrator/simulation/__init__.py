@@ -1,4 +1,4 @@
-"""Simulated nodes: they register, renew their leases, and pretend to run pods.
+"""Simulated nodes, like kwok's: API clients that report pod statuses but run no containers.
 
-`nodes.py` and `pods.py` only compute objects, so they serve any way to reach an API.
+`cluster.py` registers the nodes and starts their tasks. `trial.py` is `decube simulate cluster`.
 """

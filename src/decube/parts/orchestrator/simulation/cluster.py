@@ -1,4 +1,4 @@
-"""Runs simulated nodes as clients of a Kubernetes API, like real ones."""
+"""Registers simulated nodes, renews their Leases, and starts their other tasks."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unavailable
 from decube.kit.until_signal import run_until_signal
 from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.node_state.lease import (
     LEASE_DURATION_S,
     RENEW_INTERVAL_S,
@@ -20,128 +21,124 @@ from decube.parts.orchestrator.node_state.lease import (
     new_lease,
     renew_lease,
 )
-from decube.parts.orchestrator.simulation.kubelet import Kubelets
+from decube.parts.orchestrator.simulation.kubelet import SimulatedKubelet
 from decube.parts.orchestrator.simulation.metrics import report_usage
-from decube.parts.orchestrator.simulation.nodes import NodeShape, node_name, node_of, status_of
-from decube.parts.orchestrator.simulation.provisioner import provide_volumes
+from decube.parts.orchestrator.simulation.nodes import new_node, node_name, node_status
+from decube.parts.orchestrator.simulation.provisioner import run_provisioner
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Lease, Node, OwnerReference
+    from decube.parts.orchestrator.simulation.nodes import NodeShape
 
-_AT_ONCE: Final = 32
+_CONCURRENCY: Final = 32
 _log = structlog.get_logger("decube.simulation")
 
 
+def run(config: ClientConfig, shape: NodeShape, count: int, progress: Callable[[int], None]) -> int:
+    """Run simulated nodes until a signal. Raises `DecubeError` if they cannot be registered."""
+
+    async def register_and_run() -> None:
+        api = KubernetesClient(config)
+        nodes = SimulatedNodes(api, SystemClock(), shape, count)
+        try:
+            await nodes.register(progress)
+            await nodes.run()
+        finally:
+            api.close()
+
+    run_until_signal(register_and_run())
+    return 0
+
+
 class SimulatedNodes:
-    """Nodes that register, renew their leases, and pretend to run pods."""
+    """A set of simulated nodes of one shape, which share one API client."""
 
     def __init__(self, api: KubernetesClient, clock: Clock, shape: NodeShape, count: int) -> None:
         self._api = api
         self._clock = clock
         self._shape = shape
-        self._names = {node_name(shape, number): number for number in range(count)}
-        self._leases: dict[str, Object] = {}
-        self._outdated: set[str] = set()
+        self._indexes = {node_name(shape, index): index for index in range(count)}
+        self._leases: dict[str, Lease] = {}
+        self._stale_leases: set[str] = set()
         self._renewed_s: dict[str, float] = {}
 
     async def register(self, progress: Callable[[int], None] = lambda _: None) -> None:
-        """Create the nodes and their leases, or take over those that exist. Raises `DecubeError`.
+        """Create the Nodes and their Leases, or adopt existing ones. Raises `DecubeError`.
 
-        `progress` is told how many are ready.
+        `progress` is called with the number of registered nodes.
         """
-        left = list(self._names.items())[::-1]
+        names = iter(self._indexes)
 
-        async def register_next() -> None:
-            while left:
-                await self._register(*left.pop())
+        async def register_remaining() -> None:
+            for name in names:
+                await self._register(name)
                 progress(len(self._leases))
 
-        await asyncio.gather(*(register_next() for _ in range(_AT_ONCE)))
+        await asyncio.gather(*(register_remaining() for _ in range(_CONCURRENCY)))
 
     async def run(self) -> None:
         """Keep the nodes ready and run their pods, until cancelled. Raises `Unauthenticated`."""
+        kubelet = SimulatedKubelet(self._api, self._clock, self._indexes)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._renew_leases(), name="simulated-leases")
-            kubelets = Kubelets(self._api, self._clock, self._names)
-            tasks.create_task(kubelets.run(), name="simulated-pods")
-            reports = report_usage(self._api, self._clock, list(self._names), kubelets.pods)
+            tasks.create_task(kubelet.run(), name="simulated-pods")
+            reports = report_usage(self._api, self._clock, list(self._indexes), kubelet.pods)
             tasks.create_task(reports, name="simulated-usage")
-            tasks.create_task(provide_volumes(self._api), name="simulated-storage")
+            tasks.create_task(run_provisioner(self._api), name="simulated-storage")
 
-    async def _register(self, name: str, number: int) -> None:
-        now = self._clock.now()
+    async def _register(self, name: str) -> None:
+        now, index = self._clock.now(), self._indexes[name]
         try:
-            node = await self._api.call("POST", NODES.path(), node_of(self._shape, number, now))
+            node = await self._api.create(NODES, "", new_node(self._shape, index, now))
         except AlreadyExists:
-            node = await self._report(name, number)
-        owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"]}
+            node = await self._update_status(name)
+        owner: OwnerReference = {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "name": name,
+            "uid": uid_of(node),
+        }
         self._leases[name] = await ensure_lease(self._api, new_lease(name, now, owner))
         self._renewed_s[name] = self._clock.monotonic_s()
 
-    async def _report(self, name: str, number: int) -> Object:
-        """Write the status of a node, and return the node."""
-        node = await self._api.call("GET", NODES.path(name=name))
-        node["status"] = {**node["status"], **status_of(self._shape, number, self._clock.now())}
-        found: Object = await self._api.call(
-            "PUT", NODES.path(name=name, subresource="status"), node
-        )
-        return found
+    async def _update_status(self, name: str) -> Node:
+        """Write a healthy status to an existing Node, and return the Node."""
+        node = await self._api.get(NODES, "", name)
+        node["status"] |= node_status(self._shape, self._indexes[name], self._clock.now())
+        return await self._api.update(NODES, "", name, node, subresource="status")
 
     async def _renew_leases(self) -> None:
-        """Renew all leases every 10 seconds, evenly spread."""
-        names = list(self._names)
+        """Renew all Leases once per interval, in evenly spaced batches."""
+        names = list(self._indexes)
         while True:
-            for start in range(0, len(names), _AT_ONCE):
-                part = names[start : start + _AT_ONCE]
+            for start in range(0, len(names), _CONCURRENCY):
+                batch = names[start : start + _CONCURRENCY]
                 pause = asyncio.create_task(
-                    self._clock.sleep(RENEW_INTERVAL_S * len(part) / len(names))
+                    self._clock.sleep(RENEW_INTERVAL_S * len(batch) / len(names))
                 )
-                await asyncio.gather(*map(self._renew, part))
+                await asyncio.gather(*map(self._renew, batch))
                 await pause
 
     async def _renew(self, name: str) -> None:
-        """Renew a lease. One that somebody deleted stays away, with its node."""
+        """Renew a node's Lease. A deleted Lease is not recreated, because its Node is gone too."""
         try:
-            if name in self._outdated:
+            if name in self._stale_leases:
                 self._leases[name] = await self._api.call("GET", lease_path(name))
             self._leases[name] = await renew_lease(self._api, self._leases[name], self._clock.now())
-            self._outdated.discard(name)
+            self._stale_leases.discard(name)
             now_s = self._clock.monotonic_s()
             if now_s - self._renewed_s[name] > LEASE_DURATION_S:
-                # The cluster has given the node up.
-                await self._report(name, self._names[name])
+                # The node lifecycle controller has marked the node as not ready.
+                await self._update_status(name)
             self._renewed_s[name] = now_s
         except NotFound:
             return
         except Unavailable:
-            self._outdated.add(name)  # the follower of pods logs it once
+            self._stale_leases.add(name)  # The pod informer logs the outage once.
         except DecubeError as error:
-            _log.warning("a lease could not be renewed", node=name, error=str(error))
-            self._outdated.add(name)
-
-
-# MERGED Runs simulated nodes until a signal.
-
-
-def run(
-    access: ClientConfig, shape: NodeShape, count: int, registered: Callable[[int], None]
-) -> int:
-    """Register nodes and run their pods. Raises `DecubeError` if the API refuses that."""
-    run_until_signal(_run(access, shape, count, registered))
-    return 0
-
-
-async def _run(
-    access: ClientConfig, shape: NodeShape, count: int, registered: Callable[[int], None]
-) -> None:
-    api = KubernetesClient(access)
-    nodes = SimulatedNodes(api, SystemClock(), shape, count)
-    try:
-        await nodes.register(registered)
-        await nodes.run()
-    finally:
-        api.close()
+            _log.warning("failed to renew a lease", node=name, error=str(error))
+            self._stale_leases.add(name)

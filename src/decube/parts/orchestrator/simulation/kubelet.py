@@ -1,7 +1,7 @@
-"""Runs the pods of all simulated nodes.
+"""Plays the kubelet for all simulated nodes, with one pod informer and one timer queue.
 
-Each pod has a time at which something happens to it next. What happens is written through the API,
-as kubelets do, and the answer comes back as a change of the pod.
+A pod is synced when it changes or its timer expires. The new status is written through the API, as
+a kubelet would, and comes back as a watch event that triggers the next sync.
 """
 
 from __future__ import annotations
@@ -16,140 +16,146 @@ import structlog
 from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
 from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod, patch_pod_status
-from decube.parts.orchestrator.simulation.nodes import host_address
-from decube.parts.orchestrator.simulation.pod_lifecycle import Step, next_step
-from decube.parts.orchestrator.simulation.pod_network import REFUSED, Addresses, HostPorts
-from decube.parts.orchestrator.simulation.pod_status import Host
+from decube.parts.orchestrator.simulation.nodes import host_ip
+from decube.parts.orchestrator.simulation.pod_lifecycle import PodTransition, next_transition
+from decube.parts.orchestrator.simulation.pod_network import HostPortAllocator, PodIPAllocator
+from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.informer import Change
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-
+    from decube.parts.orchestrator.model.api import Pod, PodStatus
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 _RETRY_S: Final = 1.0
 _IDLE_S: Final = 60.0
-_AT_ONCE_MAX: Final = 32
+_WORKERS: Final = 32
+_HOST_PORT_CONFLICT: Final[PodStatus] = {
+    "phase": "Failed",
+    "reason": "NodePorts",
+    "message": "Pod was rejected: Predicate NodePorts failed: "
+    "node(s) didn't have free ports for the requested pod ports",
+}
 _log = structlog.get_logger("decube.simulation")
 
 
-class Kubelets:
-    """The agents of simulated nodes, which have numbers by name."""
+class SimulatedKubelet:
+    """Updates the status of the pods on simulated nodes. `nodes` maps names to node indexes."""
 
     def __init__(self, api: KubernetesClient, clock: Clock, nodes: Mapping[str, int]) -> None:
         self._api = api
         self._clock = clock
         self._nodes = nodes
-        self._pods = Informer(api, PODS, {"fieldSelector": "spec.nodeName!="})
-        self._addresses = Addresses()
-        self._ports = HostPorts()
-        self._places: dict[ObjectKey, int] = {}
-        self._due: dict[ObjectKey, float] = {}
-        self._order: list[tuple[float, ObjectKey]] = []
-        self._changed = asyncio.Event()
-        self._ready: asyncio.Queue[ObjectKey] = asyncio.Queue(_AT_ONCE_MAX)
+        self._informer = Informer(api, PODS, {"fieldSelector": "spec.nodeName!="})
+        self._pod_ips = PodIPAllocator()
+        self._host_ports = HostPortAllocator()
+        self._node_of_pod: dict[ObjectKey, int] = {}
+        self._due_s: dict[ObjectKey, float] = {}
+        self._timers: list[tuple[float, ObjectKey]] = []
+        self._timers_changed = asyncio.Event()
+        self._work_queue: asyncio.Queue[ObjectKey] = asyncio.Queue(_WORKERS)
 
     async def run(self) -> None:
-        """Run pods until cancelled. Raises `Unauthenticated`."""
+        """Sync pods until cancelled. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow(), name="simulated-pods-seen")
-            tasks.create_task(self._wait_for_due(), name="simulated-pods-due")
-            for number in range(_AT_ONCE_MAX):
-                tasks.create_task(self._work(), name=f"simulated-pods-{number}")
+            tasks.create_task(self._watch(), name="simulated-pods-watch")
+            tasks.create_task(self._run_timers(), name="simulated-pods-timers")
+            for index in range(_WORKERS):
+                tasks.create_task(self._run_worker(), name=f"simulated-pods-{index}")
 
-    def pods(self) -> list[Object]:
-        """Return the pods on these nodes."""
-        found = self._pods.objects
-        return [found[key] for key in self._places if key in found]
+    def pods(self) -> list[Pod]:
+        """Return the pods that are bound to the simulated nodes."""
+        cached = self._informer.objects
+        return [cached[key] for key in self._node_of_pod if key in cached]
 
-    async def _follow(self) -> None:
-        """Look at each pod that changes."""
-        async for changes in self._pods.changes():
-            for change in changes:
-                self._note(change)
+    async def _watch(self) -> None:
+        async for changes in self._informer.changes():
+            for key, pod in changes:
+                if pod is None:
+                    self._on_delete(key)
+                else:
+                    self._on_update(key, pod)
 
-    def _note(self, change: Change) -> None:
-        key, pod = change
-        if pod is None:
-            node = self._places.pop(key, None)
-            if node is not None:
-                self._due.pop(key, None)
-                self._addresses.release(node, key)
-                self._ports.release(key)
-            return
+    def _on_delete(self, key: ObjectKey) -> None:
+        node = self._node_of_pod.pop(key, None)
+        if node is not None:
+            self._due_s.pop(key, None)
+            self._pod_ips.release(node, key)
+            self._host_ports.release(key)
+
+    def _on_update(self, key: ObjectKey, pod: Pod) -> None:
         node = self._nodes.get(pod["spec"]["nodeName"])
         if node is None:
             return
-        if key not in self._places:
-            self._addresses.note(node, key, pod.get("status", {}).get("podIP", ""))
-        self._places[key] = node
-        if pod.get("status", {}).get("phase") in ("Succeeded", "Failed"):
-            self._ports.release(key)
-        elif _has_containers(pod):
-            self._ports.claim(node, key, pod)
-        self._set_due(key, 0.0)
+        if key not in self._node_of_pod:
+            self._pod_ips.restore(node, key, pod.get("status", {}).get("podIP", ""))
+        self._node_of_pod[key] = node
+        if is_terminal(pod):
+            self._host_ports.release(key)
+        elif _is_admitted(pod):
+            self._host_ports.allocate(node, key, pod)
+        self._requeue(key, 0.0)
 
-    def _set_due(self, key: ObjectKey, after_s: float) -> None:
-        self._due[key] = due = self._clock.monotonic_s() + after_s
-        heapq.heappush(self._order, (due, key))
-        self._changed.set()
+    def _requeue(self, key: ObjectKey, after_s: float) -> None:
+        self._due_s[key] = due_s = self._clock.monotonic_s() + after_s
+        heapq.heappush(self._timers, (due_s, key))
+        self._timers_changed.set()
 
-    async def _wait_for_due(self) -> None:
-        """Pass each pod that is due to one of the tasks that work."""
+    async def _run_timers(self) -> None:
+        """Pass each pod whose timer has expired to the workers."""
         while True:
-            now = self._clock.monotonic_s()
-            if not self._order or self._order[0][0] > now:
-                self._changed.clear()
+            wait_s = self._timers[0][0] - self._clock.monotonic_s() if self._timers else _IDLE_S
+            if wait_s > 0:
+                self._timers_changed.clear()
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(self._order[0][0] - now if self._order else _IDLE_S):
-                        await self._changed.wait()
+                    async with asyncio.timeout(wait_s):
+                        await self._timers_changed.wait()
                 continue
-            due, key = heapq.heappop(self._order)
-            if self._due.get(key) == due:
-                del self._due[key]
-                await self._ready.put(key)
+            due_s, key = heapq.heappop(self._timers)
+            if self._due_s.get(key) == due_s:
+                del self._due_s[key]
+                await self._work_queue.put(key)
 
-    async def _work(self) -> None:
-        """Advance the pods that are due, one after the other."""
+    async def _run_worker(self) -> None:
         while True:
-            await self._advance(await self._ready.get())
+            await self._sync_pod(await self._work_queue.get())
 
-    async def _advance(self, key: ObjectKey) -> None:
-        """Let a pod do what it does now."""
-        pod, node = self._pods.objects.get(key), self._places.get(key)
+    async def _sync_pod(self, key: ObjectKey) -> None:
+        """Compute a pod's next transition and write it."""
+        pod, node = self._informer.objects.get(key), self._node_of_pod.get(key)
         if pod is None or node is None:
             return
-        host = Host(host_address(node), self._addresses.of(node, key))
-        step = next_step(pod, host, self._clock.now())
-        starts = _has_containers(step.pod) and not _has_containers(pod)
-        if starts and not self._ports.claim(node, key, pod):
-            step = Step({**pod, "status": {**pod["status"], **REFUSED}})
-        if step.again_s is not None:
-            self._set_due(key, step.again_s)
-        if step.pod is None:
+        addresses = PodAddresses(host_ip(node), self._pod_ips.allocate(node, key))
+        transition = next_transition(pod, addresses, self._clock.now())
+        is_starting = _is_admitted(transition.pod) and not _is_admitted(pod)
+        if is_starting and not self._host_ports.allocate(node, key, pod):
+            transition = PodTransition({**pod, "status": pod["status"] | _HOST_PORT_CONFLICT})
+        if transition.requeue_after_s is not None:
+            self._requeue(key, transition.requeue_after_s)
+        if transition.pod is None:
             return
         try:
-            await self._write(pod, step.pod)
+            await self._write(pod, transition.pod)
         except (Conflict, NotFound):
-            return  # its change is on the way
+            return  # The watch will deliver the newer version.
         except Unavailable:
-            self._set_due(key, _RETRY_S)  # the follower logs it once for all pods
+            self._requeue(key, _RETRY_S)  # The informer logs the outage once for all pods.
         except DecubeError as error:
-            _log.warning("a pod could not be changed", pod="/".join(key), error=str(error))
-            self._set_due(key, _RETRY_S)
+            _log.warning("failed to update a pod", pod="/".join(key), error=str(error))
+            self._requeue(key, _RETRY_S)
 
-    async def _write(self, before: Object, pod: Object) -> None:
-        """Write the new status of a pod, or delete it when it has stopped."""
-        if pod["metadata"].get("deletionGracePeriodSeconds") == 0:
-            await delete_terminated_pod(self._api, pod)
+    async def _write(self, old: Pod, new: Pod) -> None:
+        """Patch a pod's status, or delete the pod once it has terminated."""
+        if new["metadata"].get("deletionGracePeriodSeconds") == 0:
+            await delete_terminated_pod(self._api, new)
         else:
-            await patch_pod_status(self._api, before, pod["status"], ("uid", "resourceVersion"))
+            await patch_pod_status(self._api, old, new["status"], ("uid", "resourceVersion"))
 
 
-def _has_containers(pod: Object | None) -> bool:
-    """Return whether a node has accepted a pod."""
+def _is_admitted(pod: Pod | None) -> bool:
+    """Return whether a node has admitted a pod, which shows in its `containerStatuses`."""
     return pod is not None and bool(pod.get("status", {}).get("containerStatuses"))

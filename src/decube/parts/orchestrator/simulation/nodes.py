@@ -1,24 +1,24 @@
-"""The objects of simulated nodes, with realistic capacity."""
+"""Builds the Node objects of simulated nodes, with realistic labels and capacity."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.nodes import SIMULATED_PROVIDER
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE, SIMULATED_PROVIDER
 from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Node, NodeStatus
 
 NODES_MAX: Final = 32_000
-"""Each node has 254 addresses for pods in 10.128.0.0/9."""
+"""Each node has a /24 pod CIDR in 10.128.0.0/9."""
 PODS_MAX: Final = 254
-_HEALTHY: Final = (
+_HEALTHY_CONDITIONS: Final = (
     ("MemoryPressure", "False", "KubeletHasSufficientMemory", "has sufficient memory available"),
     ("DiskPressure", "False", "KubeletHasNoDiskPressure", "has no disk pressure"),
     ("PIDPressure", "False", "KubeletHasSufficientPID", "has sufficient PID available"),
@@ -26,7 +26,7 @@ _HEALTHY: Final = (
 
 
 class NodeShape(msgspec.Struct, frozen=True, kw_only=True):
-    """What each simulated node has. The nodes are spread over the zones in turn."""
+    """The name prefix and capacity of simulated nodes. Zones are assigned round robin."""
 
     name: str = "simulated"
     cpus: int = 16
@@ -35,48 +35,48 @@ class NodeShape(msgspec.Struct, frozen=True, kw_only=True):
     zones: tuple[str, ...] = ("zone-a", "zone-b", "zone-c")
 
 
-def node_name(shape: NodeShape, number: int) -> str:
-    """Return the name of a node. The first one has the number 0."""
-    return f"{shape.name}-{number}"
+def node_name(shape: NodeShape, index: int) -> str:
+    """Return the name of the simulated node with an index."""
+    return f"{shape.name}-{index}"
 
 
-def host_address(number: int) -> str:
-    """Return the address of a node."""
-    return f"172.{16 + number // 62_500}.{number // 250 % 250}.{number % 250 + 1}"
+def host_ip(index: int) -> str:
+    """Return the `InternalIP` of a simulated node."""
+    return f"172.{16 + index // 62_500}.{index // 250 % 250}.{index % 250 + 1}"
 
 
-def pod_range(number: int) -> str:
-    """Return the first three parts of the addresses of a node's pods."""
-    return f"10.{128 + number // 256}.{number % 256}"
+def pod_ip_prefix(index: int) -> str:
+    """Return the first three octets of a simulated node's pod CIDR."""
+    return f"10.{128 + index // 256}.{index % 256}"
 
 
-def node_of(shape: NodeShape, number: int, now: datetime) -> Object:
-    """Return a node as a kubelet registers it."""
-    name = node_name(shape, number)
-    zone = shape.zones[number % len(shape.zones)]
+def new_node(shape: NodeShape, index: int, now: datetime) -> Node:
+    """Return a Node as a kubelet would register it."""
+    name = node_name(shape, index)
+    zone = shape.zones[index % len(shape.zones)]
     return {
         "metadata": {
             "name": name,
             "labels": {
                 "kubernetes.io/arch": "amd64",
-                "kubernetes.io/hostname": name,
+                LABEL_HOSTNAME: name,
                 "kubernetes.io/os": "linux",
                 "node.kubernetes.io/instance-type": f"simulated-{shape.cpus}-{shape.memory_gib}",
                 "topology.kubernetes.io/region": "simulated",
-                "topology.kubernetes.io/zone": zone,
+                LABEL_ZONE: zone,
             },
         },
         "spec": {
-            "podCIDR": f"{pod_range(number)}.0/24",
+            "podCIDR": f"{pod_ip_prefix(index)}.0/24",
             "providerID": f"{SIMULATED_PROVIDER}{name}",
         },
-        "status": status_of(shape, number, now),
+        "status": node_status(shape, index, now),
     }
 
 
-def status_of(shape: NodeShape, number: int, now: datetime) -> dict[str, Any]:
-    """Return the status of a healthy node, which keeps some memory for itself."""
-    name, time = node_name(shape, number), rfc3339(now)
+def node_status(shape: NodeShape, index: int, now: datetime) -> NodeStatus:
+    """Return the status of a healthy node, with 100 MiB of memory reserved for the system."""
+    name, timestamp = node_name(shape, index), rfc3339(now)
     ready = ("Ready", "True", "KubeletReady", "is posting ready status")
     memory_ki = shape.memory_gib * 1024 * 1024
     capacity = {
@@ -91,24 +91,24 @@ def status_of(shape: NodeShape, number: int, now: datetime) -> dict[str, Any]:
         "allocatable": {**capacity, "memory": f"{memory_ki - 100 * 1024}Ki"},
         "conditions": [
             {
-                "type": kind,
+                "type": condition_type,
                 "status": status,
-                "lastHeartbeatTime": time,
-                "lastTransitionTime": time,
+                "lastHeartbeatTime": timestamp,
+                "lastTransitionTime": timestamp,
                 "reason": reason,
-                "message": f"kubelet {text}",
+                "message": f"kubelet {message}",
             }
-            for kind, status, reason, text in (*_HEALTHY, ready)
+            for condition_type, status, reason, message in (*_HEALTHY_CONDITIONS, ready)
         ],
         "addresses": [
-            {"type": "InternalIP", "address": host_address(number)},
+            {"type": "InternalIP", "address": host_ip(index)},
             {"type": "Hostname", "address": name},
         ],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
         "nodeInfo": {
-            "machineID": f"{number:032x}",
-            "systemUUID": f"{number:032x}",
-            "bootID": f"{number:032x}",
+            "machineID": f"{index:032x}",
+            "systemUUID": f"{index:032x}",
+            "bootID": f"{index:032x}",
             "kernelVersion": "6.12.0",
             "osImage": "Simulated Linux",
             "containerRuntimeVersion": "simulated://1.0.0",

@@ -1,15 +1,15 @@
-"""What a simulated node does with a pod, as a function of its stored state and the time.
+"""The state machine of a simulated pod, as a pure function of the pod and the current time.
 
-Annotations of the pod decide:
+Annotations of the pod control it:
 
     simulation.decube.io/outcome         succeed, fail, or hang: its containers never start, and it
-                                         takes the whole grace period to stop
-    simulation.decube.io/start-seconds   time until it runs
-    simulation.decube.io/run-seconds     time until its containers end
-    simulation.decube.io/stop-seconds    time that it needs to stop
+                                         takes the whole grace period to terminate
+    simulation.decube.io/start-seconds   time from scheduling until it runs
+    simulation.decube.io/run-seconds     time until its containers exit
+    simulation.decube.io/stop-seconds    time that it needs to terminate
 
-Without them, a pod does what its programs do, if that is known (`programs.py`). Otherwise a pod of
-a Job succeeds after a second, and others run until they are deleted.
+Without them, a pod behaves like its commands, if `programs.py` knows these. Otherwise a Job's pod
+succeeds after a second, and any other pod runs until it is deleted.
 """
 
 from __future__ import annotations
@@ -19,156 +19,157 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.pods import is_record
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
+from decube.parts.orchestrator.model.pods import is_record, is_terminal, phase_of
 from decube.parts.orchestrator.simulation.pod_status import (
-    Phase,
-    conditions_of,
-    ephemeral_statuses,
-    observed,
-    status_of,
+    SimulatedState,
+    pod_status,
+    refreshed_status,
 )
-from decube.parts.orchestrator.simulation.programs import MOMENT_S, end_of
+from decube.parts.orchestrator.simulation.programs import SHORT_RUN_S, predict_exit
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.simulation.pod_status import Host
+    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
-_PREFIX: Final = "simulation.decube.io/"
-_STOP_S: Final = 1.5
-"""Clients that delete a running pod can still read it, as on real nodes."""
-_RESTART_S: Final = 10
-_RESTART_S_MAX: Final = 300
+_OUTCOME: Final = "simulation.decube.io/outcome"
+_START_SECONDS: Final = "simulation.decube.io/start-seconds"
+_RUN_SECONDS: Final = "simulation.decube.io/run-seconds"
+_STOP_SECONDS: Final = "simulation.decube.io/stop-seconds"
+_DEFAULT_STOP_S: Final = 1.5
+"""Long enough that a client can still read a running pod that it deleted, as on a real node."""
+_INITIAL_BACKOFF_S: Final = 10
+_BACKOFF_S_MAX: Final = 300
 
 
-class Step(NamedTuple):
-    """The new state of a pod, None if it stays, and after how many seconds to look again.
+class PodTransition(NamedTuple):
+    """The updated pod, None if it is unchanged, and the delay until it must be synced again.
 
-    A pod that has stopped has no grace period any more: it can be deleted.
+    A pod with `deletionGracePeriodSeconds` 0 has terminated and is to be deleted.
     """
 
-    pod: Object | None = None
-    again_s: float | None = None
+    pod: Pod | None = None
+    requeue_after_s: float | None = None
 
 
-def next_step(pod: Object, host: Host, now: datetime) -> Step:
-    """Return what happens to a pod on a node now."""
+def next_transition(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+    """Return the next state of a pod on a simulated node."""
     if is_record(pod):
-        return Step()
-    status = pod.get("status", {})
-    if pod["metadata"].get("deletionTimestamp"):
-        return _stop(pod, now)
-    if status.get("phase") in ("Succeeded", "Failed"):
-        return Step()
-    if not status.get("containerStatuses"):
-        return _start(pod, host, now)
-    return _run(pod, host, now)
+        return PodTransition()
+    if is_terminating(pod):
+        return _terminate(pod, now)
+    if is_terminal(pod):
+        return PodTransition()
+    if not pod.get("status", {}).get("containerStatuses"):
+        return _start(pod, addresses, now)
+    return _run(pod, addresses, now)
 
 
-def _stop(pod: Object, now: datetime) -> Step:
+def _terminate(pod: Pod, now: datetime) -> PodTransition:
     metadata = pod["metadata"]
     grace_s = metadata.get("deletionGracePeriodSeconds", 0)
     if not grace_s:
-        return Step()  # only its finalizers keep it
-    ends = datetime.fromisoformat(metadata["deletionTimestamp"])
-    usual_s = _STOP_S if pod.get("status", {}).get("phase") == "Running" else 0.0
-    stop_s = grace_s if _outcome(pod) == "hang" else min(_seconds(pod, "stop", usual_s), grace_s)
-    left_s = (ends - now).total_seconds() - grace_s + stop_s
-    if left_s > 0:
-        return Step(again_s=left_s)
-    return Step({**pod, "metadata": {**metadata, "deletionGracePeriodSeconds": 0}})
+        return PodTransition()  # Only its finalizers keep it.
+    deadline = datetime.fromisoformat(metadata["deletionTimestamp"])
+    default_s = _DEFAULT_STOP_S if phase_of(pod) == "Running" else 0.0
+    stop_s = grace_s if _hangs(pod) else min(_seconds(pod, _STOP_SECONDS, default_s), grace_s)
+    remaining_s = (deadline - now).total_seconds() - grace_s + stop_s
+    if remaining_s > 0:
+        return PodTransition(requeue_after_s=remaining_s)
+    return PodTransition({**pod, "metadata": {**metadata, "deletionGracePeriodSeconds": 0}})
 
 
-def _start(pod: Object, host: Host, now: datetime) -> Step:
-    if _outcome(pod) == "hang":
-        return Step({**pod, "status": status_of(pod, host, Phase("Pending"), now)})
-    scheduled = _condition_time(pod, "PodScheduled") or now
-    left_s = _seconds(pod, "start", 0.0) - (now - scheduled).total_seconds()
-    if left_s > 0:
-        return Step(again_s=left_s)
-    started = {**pod, "status": status_of(pod, host, Phase("Running"), now)}
-    return Step(started, _run(started, host, now).again_s)
+def _start(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+    if _hangs(pod):
+        return PodTransition(_in_state(pod, addresses, SimulatedState("Pending"), now))
+    scheduled = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
+    waited_s = _elapsed_s(scheduled["lastTransitionTime"], now) if scheduled else 0.0
+    remaining_s = _seconds(pod, _START_SECONDS, 0.0) - waited_s
+    if remaining_s > 0:
+        return PodTransition(requeue_after_s=remaining_s)
+    started = _in_state(pod, addresses, SimulatedState("Running"), now)
+    return PodTransition(started, _run(started, addresses, now).requeue_after_s)
 
 
-def _run(pod: Object, host: Host, now: datetime) -> Step:
-    """Let containers run until they end."""
-    status, run_s = pod["status"], _run_s(pod)
-    (first, *_) = status["containerStatuses"]
-    running, restarts = first["state"].get("running"), first.get("restartCount", 0)
+def _run(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+    """Keep a started pod's status current, and let its containers exit when their time is up."""
+    container, run_s = pod["status"]["containerStatuses"][0], _run_s(pod)
+    running, restarts = container["state"].get("running"), container.get("restartCount", 0)
     if running is None:
-        return _start_again(pod, host, now)
-    time = rfc3339(now)
-    conditions = conditions_of(pod, Phase("Running"), status["conditions"], time)
-    seen = {**status, "conditions": conditions, **observed(pod), **ephemeral_statuses(pod, time)}
-    if seen != status:
-        return Step({**pod, "status": seen}, run_s and 0.0)
+        return _restart(pod, addresses, now)
+    status = refreshed_status(pod, now)
+    if status != pod["status"]:
+        return PodTransition({**pod, "status": status}, None if run_s is None else 0.0)
     if run_s is None:
-        return Step()
-    started = datetime.fromisoformat(running["startedAt"])
-    left_s = run_s - (now - started).total_seconds()
-    if left_s > 0:
-        return Step(again_s=left_s)
-    phase = _end(pod, restarts, rfc3339(started))
-    ended = {**pod, "status": status_of(pod, host, phase, now)}
-    return Step(ended, _backoff_s(restarts) if phase.name == "Running" else None)
+        return PodTransition()
+    remaining_s = run_s - _elapsed_s(running["startedAt"], now)
+    if remaining_s > 0:
+        return PodTransition(requeue_after_s=remaining_s)
+    state = _state_after_exit(pod, restarts, rfc3339(datetime.fromisoformat(running["startedAt"])))
+    requeue_after_s = _backoff_s(restarts) if state.phase == "Running" else None
+    return PodTransition(_in_state(pod, addresses, state, now), requeue_after_s)
 
 
-def _start_again(pod: Object, host: Host, now: datetime) -> Step:
-    """Start containers that have ended, each time later."""
-    (first, *_) = pod["status"]["containerStatuses"]
-    ended, restarts = first.get("lastState", {}).get("terminated"), first.get("restartCount", 0)
-    if ended is None:
-        return Step()
-    since_s = (now - datetime.fromisoformat(ended["finishedAt"])).total_seconds()
-    if since_s < _backoff_s(restarts):
-        return Step(again_s=_backoff_s(restarts) - since_s)
-    status = status_of(pod, host, Phase("Running", restarts + 1), now)
-    return Step({**pod, "status": status}, _run_s(pod))
+def _restart(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+    """Restart exited containers after the `CrashLoopBackOff` delay."""
+    container = pod["status"]["containerStatuses"][0]
+    terminated = container.get("lastState", {}).get("terminated")
+    if terminated is None:
+        return PodTransition()
+    restarts = container.get("restartCount", 0)
+    remaining_s = _backoff_s(restarts) - _elapsed_s(terminated["finishedAt"], now)
+    if remaining_s > 0:
+        return PodTransition(requeue_after_s=remaining_s)
+    state = SimulatedState("Running", restarts + 1)
+    return PodTransition(_in_state(pod, addresses, state, now), _run_s(pod))
 
 
-def _end(pod: Object, restarts: int, started: str) -> Phase:
-    """Return what follows when the containers have ended."""
+def _state_after_exit(pod: Pod, restarts: int, started_at: str) -> SimulatedState:
+    """Apply the pod's `restartPolicy` to its exited containers."""
     exit_code = _exit_code(pod)
     policy = pod["spec"].get("restartPolicy", "Always")
     if policy == "Always" or (policy == "OnFailure" and exit_code):
-        return Phase("Running", restarts, exit_code, started)
-    return Phase("Failed" if exit_code else "Succeeded", restarts, exit_code, started)
+        return SimulatedState("Running", restarts, exit_code, started_at)
+    return SimulatedState("Failed" if exit_code else "Succeeded", restarts, exit_code, started_at)
+
+
+def _in_state(pod: Pod, addresses: PodAddresses, state: SimulatedState, now: datetime) -> Pod:
+    return {**pod, "status": pod_status(pod, addresses, state, now)}
+
+
+def _run_s(pod: Pod) -> float | None:
+    """Return how long the containers run, None if they run until the pod is deleted."""
+    annotations = annotations_of(pod)
+    if _OUTCOME in annotations or _RUN_SECONDS in annotations:
+        return _seconds(pod, _RUN_SECONDS, SHORT_RUN_S)
+    if predicted := predict_exit(pod):
+        return None if predicted.after_s == math.inf else predicted.after_s
+    owners = pod["metadata"].get("ownerReferences", ())
+    return SHORT_RUN_S if any(owner["kind"] == "Job" for owner in owners) else None
+
+
+def _exit_code(pod: Pod) -> int:
+    outcome = annotations_of(pod).get(_OUTCOME)
+    if outcome is not None:
+        return int(outcome == "fail")
+    predicted = predict_exit(pod)
+    return predicted.code if predicted else 0
+
+
+def _hangs(pod: Pod) -> bool:
+    return annotations_of(pod).get(_OUTCOME) == "hang"
+
+
+def _seconds(pod: Pod, annotation: str, default_s: float) -> float:
+    """Return the seconds in an annotation, or the default if it is missing or not a number."""
+    value = annotations_of(pod).get(annotation, "")
+    return float(value) if value.replace(".", "", 1).isdecimal() else default_s
 
 
 def _backoff_s(restarts: int) -> float:
-    return float(min(_RESTART_S * 2 ** min(restarts, 5), _RESTART_S_MAX))
+    return float(min(_INITIAL_BACKOFF_S * 2 ** min(restarts, 5), _BACKOFF_S_MAX))
 
 
-def _outcome(pod: Object) -> str:
-    found: str = pod["metadata"].get("annotations", {}).get(f"{_PREFIX}outcome", "succeed")
-    return found
-
-
-def _seconds(pod: Object, name: str, usual: float) -> float:
-    """Return a time in an annotation; the usual one if it is not a number."""
-    text = pod["metadata"].get("annotations", {}).get(f"{_PREFIX}{name}-seconds", "")
-    return float(text) if text.replace(".", "", 1).isdecimal() else usual
-
-
-def _run_s(pod: Object) -> float | None:
-    """Return after what time the containers end; None if they run until the pod is deleted."""
-    annotations, metadata = pod["metadata"].get("annotations", {}), pod["metadata"]
-    if f"{_PREFIX}outcome" in annotations or f"{_PREFIX}run-seconds" in annotations:
-        return _seconds(pod, "run", MOMENT_S)
-    if end := end_of(pod):
-        return None if end.after_s == math.inf else end.after_s
-    is_of_job = any(one["kind"] == "Job" for one in metadata.get("ownerReferences", ()))
-    return MOMENT_S if is_of_job else None
-
-
-def _exit_code(pod: Object) -> int:
-    if f"{_PREFIX}outcome" in pod["metadata"].get("annotations", {}):
-        return int(_outcome(pod) == "fail")
-    end = end_of(pod)
-    return end.exit_code if end else 0
-
-
-def _condition_time(pod: Object, kind: str) -> datetime | None:
-    for condition in pod.get("status", {}).get("conditions") or ():
-        if condition["type"] == kind:
-            return datetime.fromisoformat(condition["lastTransitionTime"])
-    return None
+def _elapsed_s(timestamp: str, now: datetime) -> float:
+    return (now - datetime.fromisoformat(timestamp)).total_seconds()

@@ -1,164 +1,189 @@
-"""The status that a kubelet reports for a pod."""
+"""Builds the `status` that a kubelet would report for a simulated pod."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
+from decube.parts.orchestrator.model.conditions import (
+    is_condition_true,
+    pod_condition,
+    with_condition,
+)
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        ContainerState,
+        ContainerStatus,
+        EphemeralContainer,
+        Pod,
+        PodCondition,
+        PodStatus,
+    )
 
-_KEPT: Final = ("qosClass", "resourceClaimStatuses", "conditions", "startTime")
-State = dict[str, Any]
+_PRESERVED_FIELDS: Final = ("qosClass", "resourceClaimStatuses", "conditions", "startTime")
 
 
-class Host(NamedTuple):
-    """The addresses of a node, and of the pod on it."""
+class PodAddresses(NamedTuple):
+    """The `hostIP` and `podIP` of a simulated pod."""
 
-    address: str
-    pod_address: str
+    host_ip: str
+    pod_ip: str
 
 
-class Phase(NamedTuple):
-    """What the containers of a pod do.
+class SimulatedState(NamedTuple):
+    """The phase of a simulated pod, and the state that all its containers share.
 
-    With an exit code they have ended: for good, or until they start again if the pod still runs.
+    With an exit code the containers have exited. In the phase `Running`, they will restart.
     """
 
-    name: Literal["Pending", "Running", "Succeeded", "Failed"]
+    phase: Literal["Pending", "Running", "Succeeded", "Failed"]
     restarts: int = 0
     exit_code: int | None = None
-    started: str = ""
+    started_at: str = ""
 
 
-def status_of(pod: Object, host: Host, phase: Phase, now: datetime) -> dict[str, Any]:
-    """Return the new status of a pod."""
-    time, spec, before = rfc3339(now), pod["spec"], pod.get("status", {})
-    status = {name: before[name] for name in _KEPT if name in before}
-    status |= {"phase": phase.name, "hostIP": host.address, "hostIPs": [{"ip": host.address}]}
-    status.setdefault("startTime", time)
-    status |= observed(pod)
-    has_started = phase.name != "Pending"
+_RUNNING: Final = SimulatedState("Running")
+
+
+def pod_status(
+    pod: Pod, addresses: PodAddresses, state: SimulatedState, now: datetime
+) -> PodStatus:
+    """Return the status of a pod that enters a new state."""
+    timestamp, spec, old = rfc3339(now), pod["spec"], pod.get("status", {})
+    status = cast("PodStatus", {name: old[name] for name in _PRESERVED_FIELDS if name in old})
+    status["phase"] = state.phase
+    status["hostIP"], status["hostIPs"] = addresses.host_ip, [{"ip": addresses.host_ip}]
+    status.setdefault("startTime", timestamp)
+    status |= _observed_generation(pod)
+    has_started = state.phase != "Pending"
     if has_started:
-        address = host.address if spec.get("hostNetwork") else host.pod_address
-        status |= {"podIP": address, "podIPs": [{"ip": address}]}
-    status["conditions"] = conditions_of(pod, phase, status.get("conditions"), time)
-    state = _state(phase, time)
+        pod_ip = addresses.host_ip if spec.get("hostNetwork") else addresses.pod_ip
+        status["podIP"], status["podIPs"] = pod_ip, [{"ip": pod_ip}]
+    status["conditions"] = _conditions(pod, state, timestamp)
     if spec.get("initContainers"):
         status["initContainerStatuses"] = [
-            _init_container(container, has_started=has_started, time=time)
+            _init_container_status(container, timestamp, has_started=has_started)
             for container in spec["initContainers"]
         ]
-    known = {one["name"]: one.get("lastState", {}) for one in before.get("containerStatuses", ())}
+    last_states = {
+        container["name"]: container.get("lastState", {})
+        for container in old.get("containerStatuses", ())
+    }
     status["containerStatuses"] = [
-        _container(container, phase, state, time, known.get(container["name"], {}))
+        _container_status(container, state, timestamp, last_states.get(container["name"], {}))
         for container in spec["containers"]
     ]
     return status
 
 
-def observed(pod: Object) -> dict[str, int]:
-    """Return which version of the spec the node has seen."""
+def refreshed_status(pod: Pod, now: datetime) -> PodStatus:
+    """Return a running pod's status, updated for readiness gates and new ephemeral containers."""
+    timestamp, status = rfc3339(now), pod["status"] | _observed_generation(pod)
+    status["conditions"] = _conditions(pod, _RUNNING, timestamp)
+    if containers := pod["spec"].get("ephemeralContainers"):
+        started = {old["name"]: old for old in status.get("ephemeralContainerStatuses", ())}
+        status["ephemeralContainerStatuses"] = [
+            started.get(container["name"]) or _container_status(container, _RUNNING, timestamp, {})
+            for container in containers
+        ]
+    return status
+
+
+def _observed_generation(pod: Pod) -> PodStatus:
     generation = pod["metadata"].get("generation")
     return {} if generation is None else {"observedGeneration": generation}
 
 
-def ephemeral_statuses(pod: Object, time: str) -> dict[str, list[State]]:
-    """Return the containers that have joined a running pod. They run as long as the pod."""
-    known = {one["name"]: one for one in pod["status"].get("ephemeralContainerStatuses", ())}
-    state = {"running": {"startedAt": time}}
-    found = [
-        known.get(one["name"]) or _container(one, Phase("Running"), state, time, {})
-        for one in pod["spec"].get("ephemeralContainers", ())
-    ]
-    return {"ephemeralContainerStatuses": found} if found else {}
-
-
-def conditions_of(
-    pod: Object, phase: Phase, before: list[dict[str, Any]] | None, time: str
-) -> list[dict[str, Any]]:
-    """Return conditions with those of a kubelet. Other agents set those of readiness gates."""
-    has_started, ends = phase.name != "Pending", phase.name in ("Succeeded", "Failed")
-    works = phase.name == "Running" and phase.exit_code is None
-    gates = {one["conditionType"] for one in pod["spec"].get("readinessGates", ())}
-    met = {one["type"] for one in before or () if one["status"] == "True"}
-    found = before
-    names = ", ".join(container["name"] for container in pod["spec"]["containers"])
-    unready: dict[str, str] = {
+def _conditions(pod: Pod, state: SimulatedState, timestamp: str) -> list[PodCondition]:
+    """Return a pod's conditions, with the four that a kubelet owns set for a state."""
+    spec, conditions = pod["spec"], pod.get("status", {}).get("conditions") or []
+    has_started, is_terminal = state.phase != "Pending", state.phase in TERMINAL_PHASES
+    is_running = state.phase == "Running" and state.exit_code is None
+    gates_pass = all(
+        is_condition_true(conditions, gate["conditionType"])
+        for gate in spec.get("readinessGates", ())
+    )
+    names = ", ".join(container["name"] for container in spec["containers"])
+    not_ready: PodCondition = {
         "reason": "ContainersNotReady",
         "message": f"containers with unready status: [{names}]",
     }
-    if ends:
-        unready = {"reason": "PodCompleted" if phase.name == "Succeeded" else "PodFailed"}
-    gated = {
+    if is_terminal:
+        not_ready = {"reason": "PodCompleted" if state.phase == "Succeeded" else "PodFailed"}
+    gated: PodCondition = {
         "reason": "ReadinessGatesNotReady",
         "message": "corresponding condition of pod readiness gate does not exist.",
     }
-    for kind, is_true, reason in (
-        ("PodReadyToStartContainers", has_started and not ends, {}),
+    owned: tuple[tuple[str, bool, PodCondition], ...] = (
+        ("PodReadyToStartContainers", has_started and not is_terminal, {}),
         ("Initialized", has_started, {"reason": "ContainersNotInitialized"}),
-        ("Ready", works and gates <= met, gated if works else unready),
-        ("ContainersReady", works, unready),
-    ):
-        state = {"type": kind, "status": "True" if is_true else "False"}
-        new = pod_condition(state if is_true else {**state, **reason}, time)
-        found = with_condition(found, new)
-    return found or []
+        ("Ready", is_running and gates_pass, gated if is_running else not_ready),
+        ("ContainersReady", is_running, not_ready),
+    )
+    for condition_type, is_true, reason_if_false in owned:
+        condition: PodCondition = {"type": condition_type, "status": str(is_true)}
+        if not is_true:
+            condition |= reason_if_false
+        conditions = with_condition(conditions, pod_condition(condition, timestamp))
+    return conditions
 
 
-def _state(phase: Phase, time: str) -> State:
-    """Return the state of each container."""
-    if phase.name == "Pending":
-        return {"waiting": {"reason": "ContainerCreating"}}
-    if phase.exit_code is None:
-        return {"running": {"startedAt": time}}
-    if phase.name == "Running":
-        text = "back-off restarting failed container"
-        return {"waiting": {"reason": "CrashLoopBackOff", "message": text}}
-    return {"terminated": _terminated(phase, time)}
-
-
-def _terminated(phase: Phase, time: str) -> dict[str, Any]:
-    return {
-        "exitCode": phase.exit_code,
-        "reason": "Error" if phase.exit_code else "Completed",
-        "startedAt": phase.started,
-        "finishedAt": time,
-    }
-
-
-def _container(
-    container: Object, phase: Phase, state: State, time: str, last: State
-) -> dict[str, Any]:
-    """Return the status of a container. `last` is how it ended the time before."""
-    is_running = "running" in state
-    if "waiting" in state and phase.exit_code is not None:
-        last = {"terminated": _terminated(phase, time)}
+def _container_status(
+    container: Container | EphemeralContainer,
+    state: SimulatedState,
+    timestamp: str,
+    last_state: ContainerState,
+) -> ContainerStatus:
+    current = _container_state(state, timestamp)
+    if "waiting" in current and state.exit_code is not None:
+        last_state = _terminated(state, timestamp)
     image = container.get("image", "")
     return {
         "name": container["name"],
-        "state": state,
-        "lastState": last,
-        "ready": is_running,
-        "restartCount": phase.restarts,
+        "state": current,
+        "lastState": last_state,
+        "ready": "running" in current,
+        "restartCount": state.restarts,
         "image": image,
-        "imageID": f"simulated://{image}" if phase.name != "Pending" else "",
-        "started": is_running,
+        "imageID": f"simulated://{image}" if state.phase != "Pending" else "",
+        "started": "running" in current,
     }
 
 
-def _init_container(container: Object, *, has_started: bool, time: str) -> dict[str, Any]:
-    """Return the status of an init container; those that restart always keep running."""
-    is_sidecar = container.get("restartPolicy") == "Always"
+def _init_container_status(
+    container: Container, timestamp: str, *, has_started: bool
+) -> ContainerStatus:
+    """Return an init container's status: it completes at once, or as a sidecar keeps running."""
     if not has_started:
-        phase, state = Phase("Pending"), {"waiting": {"reason": "PodInitializing"}}
-    elif is_sidecar:
-        phase, state = Phase("Running"), {"running": {"startedAt": time}}
-    else:
-        phase = Phase("Succeeded", exit_code=0, started=time)
-        state = {"terminated": _terminated(phase, time)}
-    return {**_container(container, phase, state, time, {}), "ready": has_started}
+        status = _container_status(container, SimulatedState("Pending"), timestamp, {})
+        return {**status, "state": {"waiting": {"reason": "PodInitializing"}}}
+    completed = SimulatedState("Succeeded", exit_code=0, started_at=timestamp)
+    state = _RUNNING if is_sidecar(container) else completed
+    return {**_container_status(container, state, timestamp, {}), "ready": True}
+
+
+def _container_state(state: SimulatedState, timestamp: str) -> ContainerState:
+    if state.phase == "Pending":
+        return {"waiting": {"reason": "ContainerCreating"}}
+    if state.exit_code is None:
+        return {"running": {"startedAt": timestamp}}
+    if state.phase == "Running":
+        message = "back-off restarting failed container"
+        return {"waiting": {"reason": "CrashLoopBackOff", "message": message}}
+    return _terminated(state, timestamp)
+
+
+def _terminated(state: SimulatedState, timestamp: str) -> ContainerState:
+    return {
+        "terminated": {
+            "exitCode": state.exit_code or 0,
+            "reason": "Error" if state.exit_code else "Completed",
+            "startedAt": state.started_at,
+            "finishedAt": timestamp,
+        }
+    }

@@ -1,6 +1,6 @@
-"""When the containers of a pod end, for programs whose end is known without running them.
+"""Predicts when and how containers exit, for a few well-known commands.
 
-sleep 5, true, false, sh -c 'exit 3', and the image `pause`, which never ends
+It knows `sleep 5`, `true`, `false`, `sh -c 'exit 3'`, and the image `pause`, which never exits.
 """
 
 from __future__ import annotations
@@ -11,59 +11,59 @@ import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Container, Pod
 
-MOMENT_S: Final = 1.0
-"""How long a short program runs. Real containers need about this time too."""
+SHORT_RUN_S: Final = 1.0
+"""How long a command that exits at once runs. A real container takes about as long."""
 _SHELLS: Final = ("sh", "bash", "ash")
 _UNITS_S: Final = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86400}
-_TIME: Final = re.compile(r"([0-9]*\.?[0-9]+)([smhd]?)$")
+_DURATION: Final = re.compile(r"([0-9]*\.?[0-9]+)([smhd]?)$")
 
 
-class End(NamedTuple):
-    """The end of a program."""
+class ProgramExit(NamedTuple):
+    """The run time and exit code of a container."""
 
     after_s: float
-    exit_code: int = 0
+    code: int = 0
 
 
-def end_of(pod: Object) -> End | None:
-    """Return when all containers of a pod have ended, None if that is not known."""
-    ends = [_end(container) for container in pod["spec"]["containers"]]
-    known = [end for end in ends if end is not None]
-    if len(known) < len(ends):
+def predict_exit(pod: Pod) -> ProgramExit | None:
+    """Return the latest exit time and highest exit code of a pod's containers, None if unknown."""
+    predictions = [_predict_container(container) for container in pod["spec"]["containers"]]
+    exits = [prediction for prediction in predictions if prediction is not None]
+    if len(exits) < len(predictions):
         return None
-    return End(max(end.after_s for end in known), max(end.exit_code for end in known))
+    return ProgramExit(max(after_s for after_s, _ in exits), max(code for _, code in exits))
 
 
-def _end(container: Object) -> End | None:
-    words = [*container.get("command", ()), *container.get("args", ())]
-    if not words:
+def _predict_container(container: Container) -> ProgramExit | None:
+    argv = [*container.get("command", ()), *container.get("args", ())]
+    if not argv:
         name = container.get("image", "").partition("@")[0].rpartition("/")[2]
-        return End(math.inf) if name.partition(":")[0] == "pause" else None
-    match words:
-        case [shell, "-c", script] if _name(shell) in _SHELLS:
+        return ProgramExit(math.inf) if name.partition(":")[0] == "pause" else None
+    match argv:
+        case [shell, "-c", script] if _basename(shell) in _SHELLS:
             try:
-                words = shlex.split(script)
+                argv = shlex.split(script)
             except ValueError:
                 return None
-    return _end_of_program(words)
+    return _predict_command(argv)
 
 
-def _end_of_program(words: list[str]) -> End | None:
-    match [_name(word) for word in words[:1]], words[1:]:
+def _predict_command(argv: list[str]) -> ProgramExit | None:
+    match [_basename(path) for path in argv[:1]], argv[1:]:
         case ["true"], []:
-            return End(MOMENT_S)
+            return ProgramExit(SHORT_RUN_S)
         case ["false"], []:
-            return End(MOMENT_S, 1)
+            return ProgramExit(SHORT_RUN_S, 1)
         case ["exit"], [code] if code.isdecimal():
-            return End(MOMENT_S, int(code) % 256)
+            return ProgramExit(SHORT_RUN_S, int(code) % 256)
         case ["sleep"], ["infinity"]:
-            return End(math.inf)
-        case ["sleep"], [time] if found := _TIME.match(time):
-            return End(max(MOMENT_S, float(found[1]) * _UNITS_S[found[2]]))
+            return ProgramExit(math.inf)
+        case ["sleep"], [duration] if parsed := _DURATION.match(duration):
+            return ProgramExit(max(SHORT_RUN_S, float(parsed[1]) * _UNITS_S[parsed[2]]))
     return None
 
 
-def _name(word: str) -> str:
-    return word.rpartition("/")[2]
+def _basename(path: str) -> str:
+    return path.rpartition("/")[2]

@@ -1,13 +1,14 @@
-"""Makes the volumes that claims ask for, like the storage of a real cluster.
+"""A dynamic volume provisioner for simulated clusters.
 
-A cluster without any StorageClass gets a default one. Its volumes have no content, and pods on all
-nodes can use them. They go with their claims.
+A cluster without any StorageClass gets a default one. Its volumes have no content, are accessible
+from all nodes, and are deleted with their claims.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -26,82 +27,75 @@ from decube.parts.orchestrator.model.volumes import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Iterator
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.resource import TypedResource
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        PersistentVolume,
+        PersistentVolumeClaim,
+        PersistentVolumeSpec,
+        StorageClass,
+    )
 
-PROVISIONER: Final = "simulation.decube.io/volumes"
-_CLASS: Final = {
+_PROVISIONER: Final = "simulation.decube.io/volumes"
+_DEFAULT_CLASS: Final[StorageClass] = {
     "apiVersion": "storage.k8s.io/v1",
     "kind": "StorageClass",
     "metadata": {
         "name": "simulated",
         "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
     },
-    "provisioner": PROVISIONER,
+    "provisioner": _PROVISIONER,
     "volumeBindingMode": "WaitForFirstConsumer",
     "allowVolumeExpansion": False,
 }
 _log = structlog.get_logger("decube.simulation")
 
 
-async def provide_volumes(api: KubernetesClient) -> None:
-    """Make and delete volumes until cancelled. Raises `Unauthenticated`."""
-    await _try(_ensure_class(api))
+async def run_provisioner(api: KubernetesClient) -> None:
+    """Provision and delete volumes until cancelled. Raises `Unauthenticated`."""
+    with _best_effort():
+        classes, _ = await api.list(STORAGE_CLASSES, {})
+        if not classes:
+            await api.create(STORAGE_CLASSES, "", _DEFAULT_CLASS)
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(_follow(api, PERSISTENT_VOLUME_CLAIMS, _make), name="simulated-claims")
-        tasks.create_task(_follow(api, PERSISTENT_VOLUMES, _delete), name="simulated-volumes")
+        tasks.create_task(_provision_volumes(api), name="simulated-claims")
+        tasks.create_task(_delete_released_volumes(api), name="simulated-volumes")
 
 
-async def _ensure_class(api: KubernetesClient) -> None:
-    classes, _ = await api.list(STORAGE_CLASSES, {})
-    if not classes:
-        await api.call("POST", STORAGE_CLASSES.path(), _CLASS)
+async def _provision_volumes(api: KubernetesClient) -> None:
+    async for changes in Informer(api, PERSISTENT_VOLUME_CLAIMS).changes():
+        for _, claim in changes:
+            if claim and awaits_provisioner(claim, _PROVISIONER):
+                with _best_effort():
+                    await api.create(PERSISTENT_VOLUMES, "", _new_volume(claim))
 
 
-async def _follow(
-    api: KubernetesClient, resource: TypedResource, request_of: Callable[[Object], Request | None]
-) -> None:
-    """Send the request that follows from each changed object."""
-    async for changes in Informer(api, resource).changes():
-        for change in changes:
-            request = change.object and request_of(change.object)
-            if request:
-                await _try(api.call(*request))
+async def _delete_released_volumes(api: KubernetesClient) -> None:
+    async for changes in Informer(api, PERSISTENT_VOLUMES).changes():
+        for key, volume in changes:
+            if volume and should_delete_volume(volume, _PROVISIONER):
+                with _best_effort():
+                    await api.delete(PERSISTENT_VOLUMES, *key)
 
 
-async def _try(work: Awaitable[Any]) -> None:
-    """Do something that another simulation may have done already."""
+def _new_volume(claim: PersistentVolumeClaim) -> PersistentVolume:
+    source: PersistentVolumeSpec = {
+        "volumeMode": claim["spec"].get("volumeMode", "Filesystem"),
+        "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
+    }
+    volume = provisioned_volume(claim, _PROVISIONER, source)
+    return {"apiVersion": "v1", "kind": "PersistentVolume", **volume}
+
+
+@contextmanager
+def _best_effort() -> Iterator[None]:
+    """Log API errors, except those that mean another simulation has done the same write."""
     try:
-        await work
+        yield
     except Unauthenticated:
         raise
     except (AlreadyExists, NotFound):
         return
     except DecubeError as error:
-        _log.warning("storage could not be simulated", error=str(error))
-
-
-Request = tuple[str, str, "Object | None"]
-"""The method, path and content of a request."""
-
-
-def _make(claim: Object) -> Request | None:
-    """Return the request for the volume of a claim that waits for one."""
-    if not awaits_provisioner(claim, PROVISIONER):
-        return None
-    source = {
-        "volumeMode": claim["spec"].get("volumeMode", "Filesystem"),
-        "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
-    }
-    names = {"apiVersion": "v1", "kind": "PersistentVolume"}
-    return "POST", PERSISTENT_VOLUMES.path(), names | provisioned_volume(claim, PROVISIONER, source)
-
-
-def _delete(volume: Object) -> Request | None:
-    """Return the request that deletes a volume whose claim is gone."""
-    if not should_delete_volume(volume, PROVISIONER):
-        return None
-    return "DELETE", PERSISTENT_VOLUMES.path(name=volume["metadata"]["name"]), None
+        _log.warning("failed to simulate storage", error=str(error))

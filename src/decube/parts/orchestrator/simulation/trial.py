@@ -1,4 +1,4 @@
-"""Tries objects on a cluster of simulated nodes, until all pods run or wait for room."""
+"""`decube simulate cluster`: applies objects to simulated nodes, and reports how the pods fit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ import msgspec
 from decube.client.kubernetes.informer import Informer
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.kinds import NODES, PODS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_terminal, phase_of
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
@@ -24,146 +27,147 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.simulation.cluster import SimulatedNodes
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Node, Pod
     from decube.parts.orchestrator.simulation.nodes import NodeShape
 
 _QUIET_S: Final = 2.0
-"""The time without changes after which nothing more is expected."""
+"""The cluster counts as settled when no pod has changed for this long."""
 _POLL_S: Final = 0.1
 
 
-class Trial(NamedTuple):
-    """The result: the cluster, and the seconds from the first object to the last change."""
-
-    usage: Usage
-    seconds: float
-
-
-async def wait_until_ready(api: KubernetesClient) -> None:
-    """Wait until a new server has its first objects."""
-    while True:
-        try:
-            await api.call("GET", "/api/v1/namespaces/default/serviceaccounts/default")
-        except DecubeError:
-            await asyncio.sleep(_POLL_S)
-        else:
-            return
-
-
-async def try_out(
-    api: KubernetesClient,
-    shape: NodeShape,
-    count: int,
-    create: Callable[[], Awaitable[None]],
-    registered: Callable[[int], None],
-) -> Trial:
-    """Run nodes, create objects, and wait until their pods have found a place or none."""
-    nodes = SimulatedNodes(api, SystemClock(), shape, count)
-    await nodes.register(registered)
-    running = asyncio.create_task(nodes.run(), name="simulated-nodes")
-    try:
-        pods, begun_s = Informer(api, PODS), time.monotonic()
-        await create()
-        changed_s = await _settled(pods)
-        found, _ = await api.list(NODES, {})
-        return Trial(usage_of(found, pods.objects.values()), changed_s - begun_s)
-    finally:
-        running.cancel()
-        await asyncio.gather(running, return_exceptions=True)
-
-
-async def _settled(pods: Informer) -> float:
-    """Return the time of the last change, when nothing has changed for a while."""
-    changed_s = time.monotonic()
-
-    async def follow() -> None:
-        nonlocal changed_s
-        async for changes in pods.changes():
-            if changes:
-                changed_s = time.monotonic()
-
-    following = asyncio.create_task(follow(), name="trial-pods")
-    try:
-        while time.monotonic() - changed_s < _QUIET_S or _has_starting(pods):  # noqa: ASYNC110
-            await asyncio.sleep(_POLL_S)
-    finally:
-        following.cancel()
-        await asyncio.gather(following, return_exceptions=True)
-    return changed_s
-
-
-def _has_starting(pods: Informer) -> bool:
-    """Return whether a pod has neither started nor been refused."""
-    return any(
-        pod["status"].get("phase") == "Pending" and not reason_of(pod)
-        for pod in pods.objects.values()
-    )
-
-
-# MERGED How full the nodes of a cluster are, and why pods wait.
-
-RESOURCES: Final = (CPU, MEMORY, POD_COUNT)
-_ENDED: Final = ("Succeeded", "Failed")
-
-
-class Share(msgspec.Struct, frozen=True):
-    """The requested part of a resource: of all nodes, and of the fullest and emptiest one."""
+class RequestedFraction(msgspec.Struct, frozen=True):
+    """The requested fraction of a resource: cluster-wide, and on the fullest and emptiest node."""
 
     total: float
     fullest: float
     emptiest: float
 
 
-class Usage(msgspec.Struct, frozen=True):
-    """A cluster with its pods. `waiting` has their number by reason."""
+class ClusterUsage(msgspec.Struct, frozen=True):
+    """Pod counts and requested resources of a cluster. `waiting` counts pending pods by reason."""
 
     nodes: int
     pods: int
     running: int
     ended: int
     waiting: dict[str, int]
-    shares: dict[str, Share]
+    shares: dict[str, RequestedFraction]
 
 
-def usage_of(nodes: Iterable[Object], pods: Iterable[Object]) -> Usage:
-    """Return the usage of a cluster."""
-    rooms = {
-        node["metadata"]["name"]: resource_values(parse_resources(node["status"]["allocatable"]))
+class TrialResult(NamedTuple):
+    """The settled cluster, and the seconds from creating the objects to the last pod change."""
+
+    usage: ClusterUsage
+    seconds: float
+
+
+async def wait_until_ready(api: KubernetesClient) -> None:
+    """Wait until a new API server has created the default ServiceAccount."""
+    while True:
+        try:
+            await api.get(SERVICE_ACCOUNTS, "default", "default")
+        except DecubeError:
+            await asyncio.sleep(_POLL_S)
+        else:
+            return
+
+
+async def run_trial(
+    api: KubernetesClient,
+    shape: NodeShape,
+    count: int,
+    create_objects: Callable[[], Awaitable[None]],
+    progress: Callable[[int], None],
+) -> TrialResult:
+    """Run nodes, create objects, and wait until every pod has started or is unschedulable."""
+    simulated = SimulatedNodes(api, SystemClock(), shape, count)
+    await simulated.register(progress)
+    task = asyncio.create_task(simulated.run(), name="simulated-nodes")
+    try:
+        pods, started_s = Informer(api, PODS), time.monotonic()
+        await create_objects()
+        changed_s = await _wait_until_settled(pods)
+        nodes, _ = await api.list(NODES, {})
+        return TrialResult(cluster_usage(nodes, pods.objects.values()), changed_s - started_s)
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+def cluster_usage(nodes: Iterable[Node], pods: Iterable[Pod]) -> ClusterUsage:
+    """Count pods by phase, and compare their requests with the nodes' allocatable resources."""
+    allocatable = {
+        name_of(node): resource_values(parse_resources(node["status"]["allocatable"]))
         for node in nodes
     }
-    used = {name: Counter[str]() for name in rooms}
-    phases, waiting, number = Counter[str](), Counter[str](), 0
+    requested = {name: Counter[str]() for name in allocatable}
+    phases, pending = Counter[str](), Counter[str]()
     for pod in pods:
-        number += 1
-        phase, node = pod["status"].get("phase", ""), pod["spec"].get("nodeName", "")
-        phases[phase] += 1
-        if phase == "Pending":
-            waiting[reason_of(pod) or "not started yet"] += 1
-        if node in used and phase not in _ENDED:
-            used[node].update({**resource_values(pod_requests(pod["spec"])), POD_COUNT: 1})
-    return Usage(
-        nodes=len(rooms),
-        pods=number,
+        phases[phase_of(pod)] += 1
+        if phase_of(pod) == "Pending":
+            pending[_unschedulable_message(pod) or "not started yet"] += 1
+        node = pod["spec"].get("nodeName", "")
+        if node in requested and not is_terminal(pod):
+            requested[node].update({**resource_values(pod_requests(pod["spec"])), POD_COUNT: 1})
+    return ClusterUsage(
+        nodes=len(allocatable),
+        pods=phases.total(),
         running=phases["Running"],
-        ended=sum(phases[phase] for phase in _ENDED),
-        waiting=dict(waiting.most_common()),
-        shares={name: _share(name, rooms, used) for name in RESOURCES if rooms},
+        ended=sum(phases[phase] for phase in TERMINAL_PHASES),
+        waiting=dict(pending.most_common()),
+        shares={
+            resource: _requested_fraction(resource, allocatable, requested)
+            for resource in (CPU, MEMORY, POD_COUNT)
+            if allocatable
+        },
     )
 
 
-def reason_of(pod: Object) -> str:
-    """Return why the scheduler found no node for a pod, "" if it did not say that."""
-    for condition in pod["status"].get("conditions") or ():
-        if condition["type"] == "PodScheduled" and condition["status"] == "False":
-            return str(condition.get("message", ""))
-    return ""
+async def _wait_until_settled(pods: Informer[Pod]) -> float:
+    """Wait until no pod is starting or changing, and return the time of the last change."""
+    changed_s = time.monotonic()
+
+    async def watch() -> None:
+        nonlocal changed_s
+        async for changes in pods.changes():
+            if changes:
+                changed_s = time.monotonic()
+
+    def is_settled() -> bool:
+        is_quiet = time.monotonic() - changed_s >= _QUIET_S
+        return is_quiet and not any(map(_is_starting, pods.objects.values()))
+
+    task = asyncio.create_task(watch(), name="trial-pods")
+    try:
+        while not is_settled():  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+    return changed_s
 
 
-def _share(name: str, rooms: dict[str, dict[str, int]], used: dict[str, Counter[str]]) -> Share:
-    shares = [used[node][name] / room[name] for node, room in rooms.items() if room.get(name)]
-    total = sum(room.get(name, 0) for room in rooms.values())
-    taken = sum(one[name] for one in used.values())
-    return Share(taken / total if total else 0.0, max(shares, default=0), min(shares, default=0))
+def _is_starting(pod: Pod) -> bool:
+    """Return whether a pod is pending, but not reported as unschedulable."""
+    return phase_of(pod) == "Pending" and not _unschedulable_message(pod)
+
+
+def _unschedulable_message(pod: Pod) -> str:
+    """Return the message of a false `PodScheduled` condition, or ""."""
+    condition = find_condition(pod["status"].get("conditions"), "PodScheduled")
+    return condition.get("message", "") if condition.get("status") == "False" else ""
+
+
+def _requested_fraction(
+    resource: str,
+    allocatable: Mapping[str, Mapping[str, int]],
+    requested: Mapping[str, Counter[str]],
+) -> RequestedFraction:
+    capacities = {node: amounts.get(resource, 0) for node, amounts in allocatable.items()}
+    by_node = [requested[node][resource] / size for node, size in capacities.items() if size]
+    capacity = sum(capacities.values())
+    total = sum(amounts[resource] for amounts in requested.values()) / capacity if capacity else 0.0
+    return RequestedFraction(total, max(by_node, default=0), min(by_node, default=0))

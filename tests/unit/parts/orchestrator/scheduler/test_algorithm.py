@@ -74,13 +74,13 @@ def test_the_lowest_priority_pods_are_preempted() -> None:
     assert failure.nominated_node == "node-1"
     assert [key for key, _ in failure.victims] == [("", "pod-1-0")]
     assert failure.message == (
-        "0/3 nodes are available: 3 Insufficient cpu. preemption: found a potential placement for "
-        "pod on node node-1, preempting 1 victims"
+        "0/3 nodes are available: 3 Insufficient cpu. preemption: found a potential placement "
+        "for pod on node node-1, preempting 1 victims"
     )
     # While the victim stops, nobody else has to leave. Then the pod gets the room.
     cluster.run("node-1", cluster.pod("pod-1-0", priority=1, deleted="2026-01-01T00:00:00Z"))
     (failure,) = cluster.algorithm.schedule_one(pod).failures
-    assert (failure.nominated_node, failure.victims) == ("node-1", [])
+    assert (failure.nominated_node, failure.victims) == ("node-1", ())
     cluster.cache.remove_pod(("", "pod-1-0"))
     (other,) = cluster.algorithm.schedule_one(cluster.pod("other")).failures
     assert "3 No preemption victims plan for incoming pod" in other.message

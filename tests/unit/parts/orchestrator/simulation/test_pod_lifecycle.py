@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.simulation.pod_lifecycle import next_step
-from decube.parts.orchestrator.simulation.pod_status import Host
+from decube.parts.orchestrator.simulation.pod_lifecycle import next_transition
+from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
-HOST = Host("172.16.0.1", "10.128.0.1")
+ADDRESSES = PodAddresses("172.16.0.1", "10.128.0.1")
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
@@ -33,16 +33,16 @@ def history(item: dict[str, Any], until_s: float = 100) -> list[tuple[float, str
     """Return when the pod changes, how kubectl shows it, and its restarts."""
     found, passed_s = [], 0.0
     while passed_s <= until_s:
-        step = next_step(item, HOST, START + timedelta(seconds=passed_s))
-        if step.pod is not None:
-            item = step.pod
+        transition = next_transition(item, ADDRESSES, START + timedelta(seconds=passed_s))
+        if transition.pod is not None:
+            item = transition.pod
             (container,) = item["status"]["containerStatuses"]
             (state,) = container["state"].values()
             shown = state.get("reason", item["status"]["phase"])
             found.append((passed_s, shown, container["restartCount"]))
-        if step.again_s is None:
+        if transition.requeue_after_s is None:
             break
-        passed_s += step.again_s
+        passed_s += transition.requeue_after_s
     return found
 
 
@@ -52,7 +52,7 @@ def conditions(item: dict[str, Any]) -> dict[str, str]:
 
 def test_a_pod_runs_until_it_is_deleted() -> None:
     assert history(pod()) == [(0, "Running", 0)]
-    running = next_step(pod(), HOST, START).pod
+    running = next_transition(pod(), ADDRESSES, START).pod
     assert running is not None
     status = running["status"]
     assert (status["podIP"], status["hostIP"]) == ("10.128.0.1", "172.16.0.1")
@@ -92,15 +92,15 @@ def test_a_pod_of_a_job_succeeds() -> None:
 def test_a_pod_waits_for_its_readiness_gates() -> None:
     item = pod()
     item["spec"]["readinessGates"] = [{"conditionType": "example.com/ready"}]
-    running = next_step(item, HOST, START).pod
+    running = next_transition(item, ADDRESSES, START).pod
     assert running is not None
     assert conditions(running)["Ready"] == "False"
     met = {"type": "example.com/ready", "status": "True"}
     running["status"]["conditions"].append(met)
-    ready = next_step(running, HOST, START).pod
+    ready = next_transition(running, ADDRESSES, START).pod
     assert ready is not None
     assert conditions(ready)["Ready"] == "True"
-    assert next_step(ready, HOST, START).pod is None
+    assert next_transition(ready, ADDRESSES, START).pod is None
 
 
 @pytest.mark.parametrize(
@@ -110,25 +110,25 @@ def test_a_pod_waits_for_its_readiness_gates() -> None:
 def test_a_deleted_pod_stops(annotations: dict[str, str], stops_after_s: float) -> None:
     """Without annotations, it was gone before a client could read its last state."""
     item = pod(**annotations)
-    started = next_step(item, HOST, START).pod
+    started = next_transition(item, ADDRESSES, START).pod
     assert started is not None
     item = started
     item["metadata"] |= {
         "deletionTimestamp": rfc3339(START + timedelta(seconds=30)),
         "deletionGracePeriodSeconds": 30,
     }
-    assert next_step(item, HOST, START).again_s == stops_after_s
-    stopped = next_step(item, HOST, START + timedelta(seconds=stops_after_s)).pod
+    assert next_transition(item, ADDRESSES, START).requeue_after_s == stops_after_s
+    stopped = next_transition(item, ADDRESSES, START + timedelta(seconds=stops_after_s)).pod
     assert stopped is not None
     assert stopped["metadata"]["deletionGracePeriodSeconds"] == 0
 
 
 def test_a_running_pod_shows_which_spec_its_node_has_seen() -> None:
     """Clients waited forever for the node to notice a changed spec."""
-    running = next_step(pod(), HOST, START).pod
+    running = next_transition(pod(), ADDRESSES, START).pod
     assert running is not None
-    assert next_step(running, HOST, START).pod is None
+    assert next_transition(running, ADDRESSES, START).pod is None
     running["metadata"]["generation"] = 2
-    changed = next_step(running, HOST, START).pod
+    changed = next_transition(running, ADDRESSES, START).pod
     assert changed is not None
     assert changed["status"] == {**running["status"], "observedGeneration": 2}

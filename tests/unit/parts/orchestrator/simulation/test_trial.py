@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from decube.parts.orchestrator.simulation.trial import usage_of
+from decube.parts.orchestrator.simulation.trial import cluster_usage
 
 
 def node(name: str, cpu: str) -> dict[str, Any]:
@@ -12,21 +12,21 @@ def node(name: str, cpu: str) -> dict[str, Any]:
     return {"metadata": {"name": name}, "status": {"allocatable": allocatable}}
 
 
-def pod(phase: str, place: str = "", reason: str = "") -> dict[str, Any]:
+def pod(phase: str, node_name: str = "", reason: str = "") -> dict[str, Any]:
     requests = {"cpu": "500m", "memory": "1Gi"}
-    refused = {"type": "PodScheduled", "status": "False", "message": reason}
+    unschedulable = {"type": "PodScheduled", "status": "False", "message": reason}
     return {
         "spec": {
             "containers": [{"name": "a", "resources": {"requests": requests}}],
-            **({"nodeName": place} if place else {}),
+            **({"nodeName": node_name} if node_name else {}),
         },
-        "status": {"phase": phase, "conditions": [refused] if reason else []},
+        "status": {"phase": phase, "conditions": [unschedulable] if reason else []},
     }
 
 
 def test_nodes_are_as_full_as_their_pods_request() -> None:
     pods = [pod("Running", "a"), pod("Running", "a"), pod("Succeeded", "b")]
-    usage = usage_of([node("a", "1"), node("b", "3")], pods)
+    usage = cluster_usage([node("a", "1"), node("b", "3")], pods)
     assert (usage.pods, usage.running, usage.ended, usage.waiting) == (3, 2, 1, {})
     cpu, memory = usage.shares["cpu"], usage.shares["memory"]
     assert (cpu.total, cpu.fullest, cpu.emptiest) == (0.25, 1.0, 0.0)
@@ -35,4 +35,4 @@ def test_nodes_are_as_full_as_their_pods_request() -> None:
 
 def test_waiting_pods_are_counted_by_reason() -> None:
     pods = [pod("Pending", reason="no cpu"), pod("Pending", reason="no cpu"), pod("Pending")]
-    assert usage_of([node("a", "1")], pods).waiting == {"no cpu": 2, "not started yet": 1}
+    assert cluster_usage([node("a", "1")], pods).waiting == {"no cpu": 2, "not started yet": 1}

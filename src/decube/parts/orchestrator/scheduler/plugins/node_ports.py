@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from decube.parts.orchestrator.model.networks import host_ips_overlap
 from decube.parts.orchestrator.scheduler.plugins.interface import Rejection
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
-
-_WILDCARD_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
 
 
 class NodePortsPlugin:
@@ -28,9 +27,5 @@ class NodePortsPlugin:
         for port in pod.host_ports:
             in_use = self._cache.host_ports.get((port.protocol, port.host_port), {})
             for row, host_ips in in_use.items():
-                conflicts[row] |= any(_overlap(port.host_ip, host_ip) for host_ip in host_ips)
+                conflicts[row] |= any(host_ips_overlap(port.host_ip, used) for used in host_ips)
         return (Rejection("node(s) didn't have free ports for the requested pod ports", conflicts),)
-
-
-def _overlap(left_ip: str, right_ip: str) -> bool:
-    return left_ip in _WILDCARD_IPS or right_ip in _WILDCARD_IPS or left_ip == right_ip
