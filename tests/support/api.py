@@ -31,7 +31,7 @@ from decube.parts.pods.part import PodsPart
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole
 from decube.parts.snapshots.part import SnapshotsPart
-from decube.parts.web.live import Live
+from decube.parts.web.live import LiveUpdates
 from decube.parts.web.part import WebPart
 from decube.serving.grpc.dependencies import GrpcDependencies, GrpcOptions
 from decube.serving.grpc.server import GrpcServer
@@ -120,7 +120,7 @@ async def parts_over(store: Store, metrics: CollectorRegistry) -> AsyncIterator[
                 ReplicationPart(store, None, NODE, metrics),
                 AccessPart(store, unreadable, control, "embedded"),
                 EtcdClustersPart(KnownClusters(None, (), SystemClock())),
-                WebPart(Live(store, NODE, metrics, SystemClock()), _sessions(), control),
+                WebPart(LiveUpdates(store, NODE, metrics, SystemClock()), _sessions(), control),
             )
         finally:
             await snapshots.close()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from decube.archives.chunks import ChunkForm
 from decube.archives.writing import write_chunks
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
-from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.manifest import Manifest
 from decube.parts.snapshots.service import Snapshots
 

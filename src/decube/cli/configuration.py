@@ -83,9 +83,9 @@ def check(
 def _check_snapshots(wanted: SnapshotSettings) -> None:
     """Check the settings that only the snapshots part can check."""
     if wanted.has_location_or_keys:
-        from decube.parts.snapshots.opening import open_settings
+        from decube.parts.snapshots.locations import open_configured_location
 
-        open_settings(wanted, Path())
+        open_configured_location(wanted, Path())
 
 
 @app.command

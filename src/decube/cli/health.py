@@ -57,11 +57,11 @@ def health(
 
 def _ask_directory(data_dir: Path | None, config: Path | None, excluded: str) -> str:
     from decube.daemon import data_directory
-    from decube.daemon.health_client import ask
+    from decube.daemon.health.client import query_health
 
     options = (("--data-dir", str(data_dir)),) if data_dir is not None else ()
     settings = Given(config, options).loaded().settings
-    return ask(data_directory.choose(settings.node.data_dir, os.environ), excluded)
+    return query_health(data_directory.choose(settings.node.data_dir, os.environ), excluded)
 
 
 def _ask_address(address: str, credentials: Credentials, excluded: str) -> str:

@@ -10,7 +10,7 @@ import structlog
 
 from decube.config.listener_tls import tls_of
 from decube.config.warnings import warnings_about
-from decube.daemon.facts import url
+from decube.daemon.node_state import with_scheme
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -54,7 +54,7 @@ def report_ready(info: NodeInfo, settings: Settings, data_directory: Path, store
         )
         return
     rows = [
-        ("REST", f"{url(info.address)}   (try it: /docs)" if info.address else "off"),
+        ("REST", f"{with_scheme(info.address)}   (try it: /docs)" if info.address else "off"),
         ("gRPC", info.grpc_address or "off"),
         ("etcd", info.etcd_address or "off"),
         ("data", f"{data_directory}   ({store})"),
@@ -74,7 +74,7 @@ def log_stopping() -> None:
 def first_command(info: NodeInfo, settings: Settings) -> str:
     """Return a command to try. With TLS it names files of the client, which are not known here."""
     if info.address:
-        return f"curl{_client_files(settings, 'rest')} {url(info.address)}/health"
+        return f"curl{_client_files(settings, 'rest')} {with_scheme(info.address)}/health"
     files = _client_files(settings, "etcd")
     return f"etcdctl{files} --endpoints={info.etcd_address} endpoint status"
 

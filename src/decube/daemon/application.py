@@ -9,7 +9,10 @@ from __future__ import annotations
 import asyncio
 import importlib
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
 
 from decube.access.control import AccessControl
 from decube.access.guarded_mode import GuardedMode, OwnerToken
@@ -18,12 +21,11 @@ from decube.access.restores import KeptAccess
 from decube.access.web_sessions import WebSessions
 from decube.client.local_token import ensure_token
 from decube.daemon.api.part import NodePart
-from decube.daemon.health_socket import HealthSocket
+from decube.daemon.health.server import HealthSocket
 from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
+from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.daemon.recovery.server import open_recovery
-from decube.daemon.service_manager import keep_alive, watchdog_interval_s
-from decube.daemon.web_page import Shown, web_parts
 from decube.election.election import Candidate
 from decube.election.leadership import Leadership
 from decube.keyring.snapshots import SnapshotKeys
@@ -32,9 +34,12 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted
 from decube.kit.ids import RandomIds
 from decube.kit.log_file import Rotation
+from decube.model.replication import NOT_REPLICATED
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.access.local_access import LocalAccessPart
 from decube.parts.access.part import AccessPart
+from decube.parts.etcd_clusters.known_clusters import KnownClusters
+from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
 from decube.parts.leases.service import LEASES
@@ -45,27 +50,28 @@ from decube.parts.pods.service import PODS
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole, any_role
 from decube.parts.snapshots.part import SnapshotsPart
+from decube.parts.web.live import LiveUpdates
+from decube.parts.web.part import WebPart
 from decube.serving.certificate_watch import CertificateWatch
 from decube.serving.part import Part, Task
 from decube.store.metered import MeteredStore
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from prometheus_client import CollectorRegistry
 
     from decube.access.audit.log import AuditLog
     from decube.config.sections.access import AuditSettings
     from decube.config.sections.logging import LoggingSettings
     from decube.config.settings import Settings
-    from decube.daemon.backend import Backend
+    from decube.daemon.backends.backend import Backend
     from decube.daemon.certificates import Certificates
-    from decube.daemon.facts import NodeFacts
     from decube.daemon.listeners import Listeners
+    from decube.daemon.node_state import NodeState
     from decube.daemon.orchestrator import Orchestrator
     from decube.daemon.recovery.server import ServerRecovery
     from decube.election.leadership import LeaderWork
     from decube.keyring.service import Keyring
+    from decube.parts.web.sign_ins import SignIns
     from decube.store.protocol import Store
 
 _DAY_S = 24 * 60 * 60
@@ -93,7 +99,7 @@ class Application(NamedTuple):
 
 
 async def open_application(
-    facts: NodeFacts,
+    facts: NodeState,
     backend: Backend,
     listeners: Listeners,
     certificates: Certificates,
@@ -143,7 +149,9 @@ async def open_application(
         parts += (orchestrator.part, orchestrator.connection_details)
     if settings.api.rest.enabled:
         web_sessions = WebSessions(SystemClock(), RandomIds())
-        parts += await web_parts(facts, backend, Shown(store, metrics, access), web_sessions)
+        parts += await web_parts(
+            facts, backend, WebDependencies(store, metrics, access), web_sessions
+        )
         await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:
         await asyncio.to_thread(importlib.import_module, "decube.serving.grpc.server")
@@ -158,7 +166,7 @@ async def open_application(
     return Application(parts, tuple(tasks), access)
 
 
-async def _open_access(access: AccessControl, facts: NodeFacts, backend: Backend) -> None:
+async def _open_access(access: AccessControl, facts: NodeState, backend: Backend) -> None:
     await access.open()
     facts.part_problems.append(access.problem)
     if not access.is_on and not backend.is_standby():
@@ -180,7 +188,7 @@ class _Common(NamedTuple):
 
 
 def _parts(
-    facts: NodeFacts, backend: Backend, common: _Common, real_pods: RealPods
+    facts: NodeState, backend: Backend, common: _Common, real_pods: RealPods
 ) -> tuple[Part, ...]:
     store, unreadable, data_directory, metrics, access, guard, keyring, recovery = common
     keys = SnapshotKeys(keyring)
@@ -217,7 +225,7 @@ def _parts(
 
 
 def _tasks(
-    facts: NodeFacts,
+    facts: NodeState,
     certificates: Certificates,
     orchestrator: Orchestrator | None,
     metrics: CollectorRegistry,
@@ -226,7 +234,7 @@ def _tasks(
     settings = facts.settings
     tasks = []
     if interval_s := watchdog_interval_s():
-        tasks.append(Task("watchdog", lambda: keep_alive(interval_s)))
+        tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))
     by_listener = dict(certificates.by_listener)
     if orchestrator is not None:
         by_listener["kubernetes"] = orchestrator.certificates.serving
@@ -240,7 +248,7 @@ def _tasks(
 
 
 def _store_tasks(
-    facts: NodeFacts, backend: Backend, common: _Common, orchestrator: Orchestrator | None
+    facts: NodeState, backend: Backend, common: _Common, orchestrator: Orchestrator | None
 ) -> list[Task]:
     """Return the tasks that depend on the kind of store."""
     settings, store = facts.settings, common.store
@@ -257,7 +265,7 @@ def _store_tasks(
     return tasks
 
 
-async def _jobs(facts: NodeFacts, common: _Common) -> tuple[Part, ...]:
+async def _jobs(facts: NodeState, common: _Common) -> tuple[Part, ...]:
     await asyncio.to_thread(importlib.import_module, "decube.parts.jobs.part")
     from decube.parts.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - by the thread
 
@@ -274,7 +282,7 @@ async def _jobs(facts: NodeFacts, common: _Common) -> tuple[Part, ...]:
     return jobs_parts(needs)
 
 
-async def _orchestrator(facts: NodeFacts, common: _Common) -> Orchestrator:
+async def _orchestrator(facts: NodeState, common: _Common) -> Orchestrator:
     await asyncio.to_thread(importlib.import_module, "decube.daemon.orchestrator")
     from decube.access.planted_grants import remove_planted_grants  # noqa: PLC0415 - only now
     from decube.daemon.orchestrator import Orchestrator  # noqa: PLC0415 - by the thread
@@ -293,7 +301,7 @@ def _audit_log(wanted: AuditSettings, data_directory: Path, metrics: CollectorRe
 
 
 def _leadership(
-    settings: Settings, facts: NodeFacts, store: Store, work: tuple[LeaderWork, ...]
+    settings: Settings, facts: NodeState, store: Store, work: tuple[LeaderWork, ...]
 ) -> Task:
     leadership = Leadership(
         store,
@@ -316,3 +324,57 @@ def _configure_logs(wanted: LoggingSettings, backend: Backend) -> None:
     )
     if backend.logs is not None:
         backend.logs.connect()
+
+
+class WebDependencies(NamedTuple):
+    """What the page shows, and who may see it."""
+
+    store: Store
+    metrics: CollectorRegistry
+    access: AccessControl
+
+
+async def web_parts(
+    facts: NodeState, backend: Backend, shown: WebDependencies, sessions: WebSessions
+) -> tuple[Part, ...]:
+    """Return the parts."""
+    settings, clock = facts.settings, SystemClock()
+    clusters = KnownClusters(facts.cluster, settings.api.rest.cluster_managers, clock)
+    live = LiveUpdates(
+        shown.store,
+        facts,
+        shown.metrics,
+        clock,
+        statistics=backend.statistics,
+        quota_bytes=settings.etcd.quota_backend_bytes,
+        others={"clusters": clusters.changes},
+        looks={"replication": lambda: _replication(facts)},
+    )
+    sign_ins = await _sign_ins(settings.access.authentication_file, shown.access, sessions)
+    return EtcdClustersPart(clusters), WebPart(live, sessions, shown.access, sign_ins)
+
+
+def _replication(facts: NodeState) -> object:
+    """Return what the page shows of replication. Heartbeats alone are not a change."""
+    state = NOT_REPLICATED if facts.replication is None else facts.replication.look()
+    peers = tuple(replace(peer, last_heartbeat=0) for peer in state.peers)
+    return replace(state, peers=peers, primary=None, copied_at=0)
+
+
+async def _sign_ins(file: str, access: AccessControl, sessions: WebSessions) -> SignIns | None:
+    """Return the sign-ins at identity providers, None without a file that names them."""
+    if not file:
+        return None
+    await asyncio.to_thread(importlib.import_module, "decube.parts.web.sign_ins")
+    from decube.access.authentication.issuers.configuration import (  # noqa: PLC0415 - by the thread
+        read_configuration,
+    )
+    from decube.parts.web.sign_ins import SignIns  # noqa: PLC0415 - by the thread
+
+    return SignIns(
+        read_configuration(Path(file)),
+        lambda: access.authenticator,
+        sessions,
+        SystemClock(),
+        RandomIds(),
+    )

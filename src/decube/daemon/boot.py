@@ -16,11 +16,11 @@ import os
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
-from decube.daemon.backend import open_backend
+from decube.daemon.backends.backend import open_backend
 from decube.daemon.certificates import read_certificates
-from decube.daemon.facts import NodeFacts
 from decube.daemon.listeners import Listeners
-from decube.daemon.service_manager import notify
+from decube.daemon.node_state import NodeState
+from decube.daemon.process import notify
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_structlog
 from decube.kit.memory import settle
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.config.load import Loaded
     from decube.config.sections.snapshot import SnapshotSettings
-    from decube.daemon.backend import Backend
+    from decube.daemon.backends.backend import Backend
     from decube.daemon.data_directory import DataDirectory
 
 _SMALL_STORE_S = 0.25
@@ -46,7 +46,7 @@ async def run_server(
     exception group.
     """
     settings = loaded.settings
-    facts = NodeFacts(settings)
+    facts = NodeState(settings)
     certificates = read_certificates(settings, SystemClock().now())
     _check_snapshots(settings.snapshot, directory.path)
     async with AsyncExitStack() as resources:
@@ -94,9 +94,9 @@ def _check_snapshots(wanted: SnapshotSettings, data_directory: Path) -> None:
     if not wanted.has_location_or_keys:
         return  # saves the import
     import_structlog()
-    from decube.parts.snapshots.opening import open_settings  # noqa: PLC0415 - see above
+    from decube.parts.snapshots.locations import open_configured_location  # noqa: PLC0415 - see above
 
-    open_settings(wanted, data_directory)
+    open_configured_location(wanted, data_directory)
 
 
 async def _import_after(opened: asyncio.Event) -> None:
@@ -124,7 +124,7 @@ def _announce_stopping() -> None:
 
 
 async def _announce_ready(
-    loaded: Loaded, directory: DataDirectory, facts: NodeFacts, backend: Backend
+    loaded: Loaded, directory: DataDirectory, facts: NodeState, backend: Backend
 ) -> None:
     """Report that the server is ready: in the log, in a file, and to the service manager."""
     from decube.daemon.announce import report_ready  # noqa: PLC0415 - by the thread

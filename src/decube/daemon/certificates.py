@@ -56,7 +56,7 @@ def read_certificates(settings: Settings, now: datetime) -> Certificates:
             if name == "peer" or (name == "etcd" and settings.store.backend == "tikv"):
                 _check_calls(shared[tls])
         except Invalid as error:
-            raise unusable(error) from error
+            raise certificate_failure(error) from error
         by_listener[name] = shared[tls]
     return Certificates(by_listener)
 
@@ -90,7 +90,7 @@ def core_tls(settings: Settings, name: ListenerName) -> CoreTls | None:
     )
 
 
-def unusable(error: Invalid) -> StartFailure:
+def certificate_failure(error: Invalid) -> StartFailure:
     """Return the error of the start for a refused certificate."""
     return StartFailure(
         error.message,

@@ -87,7 +87,7 @@ class DataDirectory:
             self._lock = _locked(self.path)
         except OSError as error:
             self._remove_created()
-            raise unusable(self.path, error) from error
+            raise directory_failure(self.path, error) from error
         except StartFailure as failure:
             # Another server that started at the same time can use the new directory now.
             if failure.exit_code != ExitCode.DATA_DIRECTORY_IN_USE:
@@ -117,7 +117,7 @@ class DataDirectory:
             partial.write_text(json.dumps(facts, indent=2) + "\n", encoding="utf-8")
             partial.replace(whole)
         except OSError as error:
-            raise unusable(self.path, error) from error
+            raise directory_failure(self.path, error) from error
 
     def _remove_created(self) -> None:
         """Remove the directories that this start created, if there is nothing in them."""
@@ -143,7 +143,7 @@ def _locked(directory: Path) -> int:
         except BlockingIOError:
             holder = os.pread(lock, 32, 0).decode(errors="replace").strip() or "unknown"
             os.close(lock)
-            raise in_use(directory, holder) from None
+            raise in_use_failure(directory, holder) from None
         except OSError as error:
             os.close(lock)
             if error.errno in _NO_LOCKS:
@@ -152,7 +152,7 @@ def _locked(directory: Path) -> int:
         os.close(lock)
 
 
-def in_use(path: Path | str, pid: object) -> StartFailure:
+def in_use_failure(path: Path | str, pid: object) -> StartFailure:
     """Return the error for a directory that another server uses."""
     return StartFailure(
         f"the data directory {path} is in use by process {pid}",
@@ -170,7 +170,7 @@ def _without_locks(path: Path, error: OSError) -> StartFailure:
     )
 
 
-def unusable(path: Path | str, error: OSError) -> StartFailure:
+def directory_failure(path: Path | str, error: OSError) -> StartFailure:
     """Return the error for a directory that cannot be used, with the reason."""
     reason = system_reason(error)
     if isinstance(error, FileExistsError | NotADirectoryError):
@@ -180,18 +180,18 @@ def unusable(path: Path | str, error: OSError) -> StartFailure:
             hint="--data-dir or node.data_dir must name a directory; a missing one is created",
         )
     if error.errno in _NO_ROOM:
-        return no_room(f"{path}: {reason}")
-    return not_writable(f"{path}: {reason}")
+        return disk_full_failure(f"{path}: {reason}")
+    return not_writable_failure(f"{path}: {reason}")
 
 
-def no_room(reason: str) -> StartFailure:
+def disk_full_failure(reason: str) -> StartFailure:
     """Return the error for a full disk."""
     return StartFailure(
         f"no room in the data directory {reason}", ExitCode.DISK_FULL, hint=_HINT_ROOM
     )
 
 
-def not_writable(reason: str) -> StartFailure:
+def not_writable_failure(reason: str) -> StartFailure:
     """Return the error for missing permissions."""
     return StartFailure(
         f"cannot write the data directory {reason}",

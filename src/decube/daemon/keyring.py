@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.config.settings import Settings
-    from decube.daemon.backend import Backend
-    from decube.daemon.facts import NodeFacts
+    from decube.daemon.backends.backend import Backend
+    from decube.daemon.node_state import NodeState
     from decube.parts.replication.membership import Membership
     from decube.store.types import TxnResult
 
@@ -44,7 +44,7 @@ _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.keyring")
 
 
-async def open_keyring(facts: NodeFacts, backend: Backend, data_directory: Path) -> ServerKeyring:
+async def open_keyring(facts: NodeState, backend: Backend, data_directory: Path) -> ServerKeyring:
     """Unlock the keyring, and tie health and promotions to it. Raises like `ServerKeyring.open`."""
     opened = ServerKeyring(facts.settings, backend, data_directory)
     await opened.open()
@@ -223,12 +223,16 @@ class ServerKeyring:
             )
 
     async def _secret_of_newest_snapshot(self) -> str:
-        from decube.parts.snapshots.index import SnapshotIndex  # noqa: PLC0415 - rarely needed
-        from decube.parts.snapshots.opening import open_settings  # noqa: PLC0415
+        from decube.parts.snapshots.locations import (  # noqa: PLC0415 - rarely needed
+            SnapshotIndex,
+            open_configured_location,
+        )
 
         with suppress(DecubeError, TimeoutError):  # a location that is down does not stop a server
             async with asyncio.timeout(_LOCATION_S_MAX):
-                location, _ = open_settings(self._settings.snapshot, self._sources.data_directory)
+                location, _ = open_configured_location(
+                    self._settings.snapshot, self._sources.data_directory
+                )
                 manifest = (await SnapshotIndex(location).newest()).manifest
                 return manifest.keyring.secret_id if manifest and manifest.keyring else ""
         return ""

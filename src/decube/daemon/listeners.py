@@ -10,21 +10,33 @@ and the imports of REST and gRPC would delay the clients of the etcd port, which
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import errno
+import os
 import secrets
+import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.config.auth_token import parse_auth_token
+from decube.config.keys import keys
 from decube.config.listening import wanted_addresses
-from decube.daemon.addresses import free_address, opening
-from decube.daemon.certificates import core_tls, unusable
-from decube.daemon.facts import url
-from decube.kit.addresses import parse_address
+from decube.daemon.certificates import certificate_failure, core_tls
+from decube.daemon.node_state import with_scheme
+from decube.kit.addresses import Address, parse_address
 from decube.kit.durable_files import replace_file
-from decube.kit.errors import Invalid, require
+from decube.kit.errors import Invalid, Unavailable, require
+from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.unix_sockets import OWNER_SOCKET
 from decube.kit.version import product_version
 from decube.model.server_secrets import OWNER_TOKEN_FILE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from decube.config.listener_tls import ListenerName
+    from decube.config.listening import Wanted
+    from decube.config.settings import Settings
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -40,9 +52,8 @@ if TYPE_CHECKING:
     from decube.config.listener_tls import ListenerName
     from decube.config.settings import Settings
     from decube.daemon.certificates import Certificates
-    from decube.daemon.facts import NodeFacts
+    from decube.daemon.node_state import NodeState
     from decube.daemon.orchestrator import Orchestrator
-    from decube.kit.addresses import Address
     from decube.parts.replication.membership import Membership
     from decube.serving.part import Part
     from decube.store.embedded import EmbeddedStore, EtcdListener, EtcdListenerOptions
@@ -50,6 +61,14 @@ if TYPE_CHECKING:
     Drain = Callable[[float], Coroutine[Any, Any, None]]
 
 Port = TypeVar("Port", bound="EtcdListener")
+_APIS: Final[Mapping[ListenerName, str]] = {
+    "rest": "REST",
+    "grpc": "gRPC",
+    "etcd": "etcd",
+    "peer": "replication",
+    "kubernetes": "Kubernetes",
+}
+_PRIVILEGED: Final = 1024
 
 
 class Listeners:
@@ -58,7 +77,7 @@ class Listeners:
     def __init__(
         self,
         settings: Settings,
-        facts: NodeFacts,
+        facts: NodeState,
         certificates: Certificates,
         data_directory: Path,
     ) -> None:
@@ -79,7 +98,7 @@ class Listeners:
         )
 
         with self._opening("peer"):
-            exact = await free_address(self._wanted["peer"].address)
+            exact = await resolve_free_address(self._wanted["peer"].address)
             core = await store.replicate(replication_options(self._settings, exact))
         self._drains["peer"] = core.stop
         self._facts.peer_address = self._facts.advertise("peer", parse_address(core.address))
@@ -88,14 +107,14 @@ class Listeners:
     async def open_etcd(self, serve: Callable[[EtcdListenerOptions], Awaitable[Port]]) -> Port:
         """Open etcd's API with `serve`, and return the port. Raises `StartFailure`."""
         with self._opening("etcd"):
-            exact = await free_address(self._wanted["etcd"].address)
+            exact = await resolve_free_address(self._wanted["etcd"].address)
             options = self._etcd_options(exact)
             try:
                 listener = await serve(options)
             except Invalid as error:
                 if error.field not in ("tls", "auth_token"):
                     raise
-                raise unusable(error) from error
+                raise certificate_failure(error) from error
         secured = options.tls is None or listener.tls_status() is not None
         require(secured, "a listener with TLS settings uses TLS")
         self._facts.etcd_address = self._facts.advertise("etcd", parse_address(listener.address))
@@ -122,7 +141,9 @@ class Listeners:
         is_known = exact.port or self._settings.node.advertise_address
         return EtcdListenerOptions(
             address=str(exact),
-            advertise_client_urls=(url(self._facts.advertise("etcd", exact)),) if is_known else (),
+            advertise_client_urls=(with_scheme(self._facts.advertise("etcd", exact)),)
+            if is_known
+            else (),
             member_name=etcd.name,
             request_bytes_max=etcd.max_request_bytes,
             connections_max=etcd.max_connections,
@@ -244,4 +265,87 @@ class Listeners:
 
     def _opening(self, name: ListenerName) -> AbstractContextManager[None]:
         """Translate the errors of a listener that cannot open in the block."""
-        return opening(name, self._wanted[name])
+        return translate_listen_errors(name, self._wanted[name])
+
+
+async def resolve_free_address(address: Address) -> Address:
+    """Return an address with its host as an IP address, for a listener of the core.
+
+    Raises `OSError` if it is not available. The system's error is clearer than the core's.
+    """
+    exact = address
+    if not address.is_ip:
+        exact = await asyncio.get_running_loop().run_in_executor(None, _resolved, address)
+    _check_free(exact)
+    return exact
+
+
+def check_listeners(settings: Settings) -> None:
+    """Check that all listeners can be opened now. Raises `StartFailure`."""
+    for name, wanted in wanted_addresses(settings).items():
+        with translate_listen_errors(name, wanted):
+            _check_free(_resolved(wanted.address))
+
+
+@contextlib.contextmanager
+def translate_listen_errors(name: ListenerName, wanted: Wanted) -> Iterator[None]:
+    """Open a listener in the block. Raises `StartFailure` if its address cannot be used."""
+    try:
+        yield
+    except OSError as error:
+        raise _cannot_listen(name, wanted, error) from error
+    except Unavailable as error:
+        # The core reports this if another process takes the address after the check.
+        if error.details.get("reason") != "address_in_use":
+            raise
+        taken = OSError(errno.EADDRINUSE, error.message)
+        raise _cannot_listen(name, wanted, taken) from error
+
+
+def _cannot_listen(name: ListenerName, wanted: Wanted, error: OSError) -> StartFailure:
+    """Return the error for a listener that cannot be opened, with the key that moves it."""
+    key, address = wanted
+    failed = f"the {_APIS[name]} API cannot listen on {address}"
+    if error.errno == errno.EADDRINUSE:
+        return StartFailure(
+            f"{failed}: the port is taken",
+            ExitCode.ADDRESS_IN_USE,
+            hint=f"`ss -tanp` shows the process that uses it: stop that, or set another {key}",
+        )
+    port = address.port
+    if isinstance(error, socket.gaierror):
+        # Its numbers are not those of the system.
+        reason = f"the name {address.host} cannot be resolved"
+    else:
+        reason = (os.strerror(error.errno) if error.errno else str(error)).lower()
+    hint = f"set {key} to an address of this machine, like 127.0.0.1:{port}"
+    if error.errno in (errno.EACCES, errno.EPERM) and 0 < port < _PRIVILEGED:
+        default = parse_address(str(keys()[key].default))
+        usual = Address(address.host, default.port)
+        hint = f"ports below {_PRIVILEGED} need a permission: set {key} to {usual}, for example"
+    return StartFailure(f"{failed}: {reason}", ExitCode.CANNOT_LISTEN, hint=hint)
+
+
+def _resolved(address: Address) -> Address:
+    """Return an address with its host as an IP address. Raises `OSError`."""
+    if address.is_ip:
+        return address
+    try:
+        found = socket.getaddrinfo(
+            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+    except UnicodeError as error:
+        # The name has no form in the domain name system.
+        raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
+    # `localhost` often has both, and clients try IPv4 everywhere.
+    found.sort(key=lambda entry: entry[0] is not socket.AF_INET)
+    return Address(str(found[0][4][0]), address.port)
+
+
+def _check_free(exact: Address) -> None:
+    """Raise `OSError` if no listener can be opened at an IP address and port now."""
+    family = socket.AF_INET6 if ":" in exact.host else socket.AF_INET
+    with socket.socket(family, socket.SOCK_STREAM) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        probe.bind((exact.host, exact.port))
+        probe.listen()

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from decube.daemon import data_directory
-from decube.daemon.addresses import check_listeners
 from decube.daemon.boot import run_server
-from decube.daemon.until_signal import run_until_signal
+from decube.daemon.listeners import check_listeners
+from decube.daemon.process import run_until_signal
 from decube.kit.memory import share_one_heap
 
 if TYPE_CHECKING:
@@ -25,9 +25,12 @@ if TYPE_CHECKING:
 def run(loaded: Loaded) -> int:
     """Run a server and return the exit code. Raises `DecubeError` if it cannot start or go on."""
     if loaded.settings.store.backend == "cluster":
-        from decube.daemon.own_machine import find_own_machine, named  # noqa: PLC0415 - as above
+        from decube.daemon.backends.local_member import (  # noqa: PLC0415 - only this backend
+            find_local_member,
+            with_member_identity,
+        )
 
-        loaded = named(loaded, find_own_machine(loaded.settings))
+        loaded = with_member_identity(loaded, find_local_member(loaded.settings))
     share_one_heap()
     path = data_directory.choose(loaded.settings.node.data_dir, os.environ)
     if not path.exists():

@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import os
+import time
+from pathlib import Path, PurePosixPath
+from typing import TYPE_CHECKING, Final
 
 from prometheus_client import CollectorRegistry, Gauge, ProcessCollector
-from prometheus_client.metrics_core import (
-    CounterMetricFamily,
-    GaugeMetricFamily,
-    InfoMetricFamily,
-)
+from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.daemon.host_metrics import HostMetrics
+from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.log_file import log_files
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from prometheus_client.metrics_core import Metric
+
+    from decube.kit.clock import Clock
+
+if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
-    from pathlib import Path
 
     from prometheus_client.metrics_core import Metric
 
@@ -50,6 +55,12 @@ _MEANINGS = {
 
 # They count since the store was opened. The others can also decrease.
 _COUNTERS = frozenset({"commands", "commits", "log_bytes", "storage_failures"})
+# With two scrapers, the time between scrapes can be too short for a useful share.
+CPU_WINDOW_S_MIN = 5.0
+_STATM = Path("/proc/self/statm")
+_SYSTEM_CLOCK = SystemClock()
+_PROC: Final = Path("/proc")
+_GROUPS: Final = Path("/sys/fs/cgroup")
 
 
 def node_metrics(
@@ -124,3 +135,96 @@ class _StoreCollector(Collector):
                 text = _MEANINGS.get(name, f"The store's {name.replace('_', ' ')}")
                 family = CounterMetricFamily if name in _COUNTERS else GaugeMetricFamily
                 yield family(_PREFIX + name, text, value=value)
+
+
+class HostMetrics(Collector):
+    """CPU and memory of the process, and the disk of its data directory."""
+
+    def __init__(self, data_directory: Path, *, clock: Clock = _SYSTEM_CLOCK) -> None:
+        self._data_directory = data_directory
+        self._clock = clock
+        self._began = (clock.monotonic_s(), time.process_time())
+        self._cpu_percent = 0.0
+
+    def describe(self) -> Iterator[Metric]:
+        """Return nothing, because the metrics depend on the machine."""
+        return iter(())
+
+    def collect(self) -> Iterator[Metric]:
+        """Read the figures."""
+        yield _gauge("cpu_usage", "CPU of this process, percent of its processors", self._cpu())
+        if (used := _resident_bytes()) is not None:
+            yield _gauge("memory_usage", "Resident memory of this process in bytes", used)
+        if (limit := memory_limit_bytes()) is not None:
+            yield _gauge("memory_limit", "Memory that this process may use, in bytes", limit)
+        try:
+            disk = os.statvfs(self._data_directory)
+        except OSError:
+            return
+        total, free = disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize
+        yield _gauge("disk_total", "Size in bytes of the disk of the data directory", total)
+        yield _gauge("disk_usage", "Bytes of that disk that are not available", total - free)
+
+    def _cpu(self) -> float:
+        now_s, cpu_s = self._clock.monotonic_s(), time.process_time()
+        began_s, began_cpu_s = self._began
+        if now_s - began_s >= CPU_WINDOW_S_MIN:
+            processors = len(os.sched_getaffinity(0))
+            self._cpu_percent = 100 * (cpu_s - began_cpu_s) / (now_s - began_s) / processors
+            self._began = (now_s, cpu_s)
+        return self._cpu_percent
+
+
+def _gauge(name: str, text: str, value: float) -> Metric:
+    return GaugeMetricFamily(f"decube_{name}", text, value=value)
+
+
+def _resident_bytes() -> int | None:
+    try:
+        pages = int(_STATM.read_text().split()[1])
+    except OSError:
+        return None
+    return pages * os.sysconf("SC_PAGE_SIZE")
+
+
+def memory_limit_bytes(proc: Path = _PROC, groups: Path = _GROUPS) -> int | None:
+    """Return the lowest limit, or the memory of the machine. None if neither can be read."""
+    limits = [_number(file) for file in _limit_files(proc, groups)]
+    limits.append(_machine_bytes(proc))
+    return min((limit for limit in limits if limit is not None), default=None)
+
+
+def _limit_files(proc: Path, groups: Path) -> Iterator[Path]:
+    try:
+        lines = (proc / "self" / "cgroup").read_text().splitlines()
+    except OSError:
+        lines = ["0::/", "1:memory:/"]
+    for line in lines:
+        _, controllers, group = line.split(":", 2)
+        if not controllers:
+            places = [(groups, "memory.max"), (groups / "unified", "memory.max")]
+        elif "memory" in controllers.split(","):
+            places = [(groups / "memory", "memory.limit_in_bytes")]
+        else:
+            continue
+        path = PurePosixPath(group)
+        for parent in (path, *path.parents):
+            for root, name in places:
+                yield root / str(parent).lstrip("/") / name
+
+
+def _number(file: Path) -> int | None:
+    """Return the number in a file; None without a file, and for `max`."""
+    try:
+        text = file.read_text().strip()
+    except OSError:
+        return None
+    return int(text) if text.isdecimal() else None
+
+
+def _machine_bytes(proc: Path) -> int | None:
+    try:
+        first, *_ = (proc / "meminfo").read_text().splitlines()
+    except OSError:
+        return None
+    return int(first.split()[1]) * 1024

@@ -5,21 +5,24 @@ from __future__ import annotations
 import asyncio
 import functools
 import os
+import signal
+import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.access.always_on import AlwaysOn
 from decube.client.destination import ServerAddress
-from decube.daemon.etcd_health import EtcdHealth
-from decube.daemon.leader_work import run_on_primary, supervised
-from decube.daemon.own_agent import run_agent
 from decube.election.election import NO_TERM
 from decube.election.fenced import FencedStore
+from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Invalid
+from decube.kit.errors import DecubeError, Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.ids import RandomIds
+from decube.kit.programs import signal_at_parent_end
+from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import IdentityFiles
 from decube.parts.orchestrator.identity.renewal import CertificateRenewal
@@ -36,16 +39,19 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.access.control import AccessControl
-    from decube.daemon.facts import NodeFacts
-    from decube.daemon.leader_work import Work
+    from decube.daemon.node_state import NodeState
     from decube.keyring.service import Keyring
     from decube.kit.addresses import Address
+    from decube.kit.clock import Clock
     from decube.store.protocol import Store
 
 _HEADER_BYTES_MAX: Final = 64 * 1024
 _CONNECTIONS_MAX: Final = 20_000
 _TIMEOUT_S: Final = 60.0
 _log = structlog.get_logger("decube.kubernetes")
+_LOOK_S: Final = 1.0
+_RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=30.0)
+_INTERVAL_S: Final = 1.0
 
 
 class Orchestrator:
@@ -53,7 +59,7 @@ class Orchestrator:
 
     def __init__(
         self,
-        facts: NodeFacts,
+        facts: NodeState,
         store: Store,
         access: AccessControl,
         data_directory: Path,
@@ -157,3 +163,84 @@ class Orchestrator:
             await asyncio.wait([self._agent])
         self._drain.begin()
         await self._listener.stop(timeout_s)
+
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from typing import Any
+
+    from decube.store.protocol import Store
+
+    Work = Callable[[Store], Coroutine[Any, Any, None]]
+
+
+def supervised(name: str, work: Work) -> Work:
+    """Return work that starts again after an error, within the same term."""
+
+    async def run(store: Store) -> None:
+        await run_supervised(Task(name, lambda: work(store)))
+
+    return run
+
+
+async def run_on_primary(work: Work, own: Store, is_standby: Callable[[], bool]) -> None:
+    """Run work with the server's own store, whenever the server is not a standby."""
+    clock = SystemClock()
+    while True:
+        while is_standby():
+            await clock.sleep(_LOOK_S)
+        running = asyncio.ensure_future(work(own))
+        try:
+            while not is_standby() and not running.done():
+                await asyncio.wait((running,), timeout=_LOOK_S)
+        finally:
+            running.cancel()
+            await asyncio.gather(running, return_exceptions=True)
+
+
+async def run_agent(kubeconfig: Path, directory: Path) -> None:
+    """Keep the agent running until cancelled. Its containers continue then."""
+    command = [sys.executable, sys.argv[0], "agent", "--kubeconfig", str(kubeconfig)]
+    delays = Backoff(_RETRIES)
+    while True:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            "--data-dir",
+            str(directory),
+            stdin=asyncio.subprocess.DEVNULL,
+            # The next server starts its own.
+            preexec_fn=signal_at_parent_end(signal.SIGTERM),
+        )
+        try:
+            code = await process.wait()
+        except asyncio.CancelledError:
+            with suppress(ProcessLookupError):
+                process.terminate()
+            await process.wait()
+            raise
+        _log.error("the agent has ended and starts again", exit_code=code)
+        await delays.pause()
+
+
+class EtcdHealth:
+    """The last known alarm. `run` polls it, because a health check must not wait."""
+
+    def __init__(self, store: Store, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._is_full = False
+
+    def stopped(self) -> str:
+        """Return "": a restart of this server does not help an etcd that is down."""
+        return ""
+
+    def alarm(self) -> str:
+        """Return the name of the raised alarm, or ""."""
+        return "NOSPACE" if self._is_full else ""
+
+    async def run(self) -> None:
+        """Poll until cancelled."""
+        while True:
+            with suppress(DecubeError):
+                self._is_full = (await self._store.status()).is_full
+            await self._clock.sleep(_INTERVAL_S)

@@ -17,7 +17,7 @@ from tests.support.stores import remote
 from decube.access.server_secrets import has_key
 from decube.access.state import KEY, read_state
 from decube.config.settings import Settings
-from decube.daemon.store import open_embedded
+from decube.daemon.backends.stores import open_embedded
 from decube.store.pages import read_all
 from decube.store.types import KeyRange, Put, Txn
 

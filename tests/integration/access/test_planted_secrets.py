@@ -14,7 +14,7 @@ from tests.support.replicas import Replicas
 from decube.access.state import KEY, AccessState, write_state
 from decube.client.access import ACCESS
 from decube.config.settings import Settings
-from decube.daemon.store import open_embedded
+from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied
 from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.store.remote import RemoteOptions, RemoteStore

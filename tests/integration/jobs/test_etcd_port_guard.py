@@ -25,7 +25,7 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.access.server_secrets import has_key
 from decube.cli.etcd_owner import as_owner
 from decube.config.settings import Settings
-from decube.daemon.store import open_embedded
+from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied, Unavailable
 from decube.model.server_secrets import JOBS_SECRET_KEY
 from decube.pb.etcd import election_pb2

@@ -10,7 +10,7 @@ import pytest
 from tests.support.snapshots import gathered, noise, stream
 
 from decube.kit.errors import Corrupt, NotFound
-from decube.parts.snapshots.places import open_location
+from decube.parts.snapshots.locations import open_location
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -30,8 +30,7 @@ from decube.kit.errors import (
     Unauthenticated,
     Unavailable,
 )
-from decube.parts.snapshots.index import SnapshotIndex
-from decube.parts.snapshots.places import open_location
+from decube.parts.snapshots.locations import SnapshotIndex, open_location
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -24,9 +24,7 @@ REMOTE_TLS = (
 )
 REMOTE_USER = "integration/store_remote/test_users.py::test_a_server_uses_the_user_of_its_settings"
 LIMITS_OF_REST = f"{SETTINGS}::test_bodies_connections_and_slow_clients_of_rest_have_limits"
-KEPT_FILES = (
-    "unit/daemon/test_store_options.py::test_checkpoints_and_log_retention_follow_the_settings"
-)
+KEPT_FILES = "unit/daemon/backends/test_store_options.py::test_checkpoints_and_log_retention_follow_the_settings"
 LOG_FILE = "integration/daemon/test_log_file.py::test_a_moved_log_file_is_created_again"
 PEER_ATTEMPTS = (
     "integration/daemon/test_replication_settings.py::"
@@ -37,8 +35,10 @@ OLD_LOG_FILES = (
     "integration/daemon/test_log_file.py::test_old_log_files_are_removed_by_number_and_age"
 )
 
-CLUSTER_OPTIONS = "unit/daemon/test_own_machine.py::test_the_settings_reach_etcd_and_gossip"
-MAPPED_PORTS = "unit/daemon/test_facts.py::test_mapped_ports_are_advertised"
+CLUSTER_OPTIONS = (
+    "unit/daemon/backends/test_local_member.py::test_the_settings_reach_etcd_and_gossip"
+)
+MAPPED_PORTS = "unit/daemon/test_node_state.py::test_mapped_ports_are_advertised"
 
 AUDIT = "unit/access/audit/test_opening.py"
 AUDIT_LIMITS = f"{AUDIT}::test_the_settings_limit_bodies_and_files"

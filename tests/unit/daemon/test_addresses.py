@@ -8,7 +8,8 @@ import socket
 import pytest
 
 from decube.config.listening import Wanted
-from decube.daemon.addresses import advertised, free_address, opening
+from decube.daemon.listeners import resolve_free_address, translate_listen_errors
+from decube.daemon.node_state import advertised_address
 from decube.kit.addresses import Address
 from decube.kit.exit_codes import ExitCode, StartFailure
 
@@ -16,22 +17,22 @@ EVERYWHERE = "0.0.0.0"  # noqa: S104 - the test opens no listener
 
 
 def test_the_address_of_one_interface_is_advertised_unchanged() -> None:
-    assert advertised(Address("127.0.0.1", 1), "") == Address("127.0.0.1", 1)
+    assert advertised_address(Address("127.0.0.1", 1), "") == Address("127.0.0.1", 1)
 
 
 def test_a_listener_on_all_interfaces_advertises_a_reachable_address() -> None:
-    result = advertised(Address(EVERYWHERE, 1), "")
+    result = advertised_address(Address(EVERYWHERE, 1), "")
     assert not result.is_any
     assert result.port == 1
 
 
 def test_the_configured_host_is_advertised() -> None:
-    assert advertised(Address(EVERYWHERE, 1), "node-1") == Address("node-1", 1)
+    assert advertised_address(Address(EVERYWHERE, 1), "node-1") == Address("node-1", 1)
 
 
 async def test_names_are_resolved() -> None:
-    assert await free_address(Address("localhost", 0)) == Address("127.0.0.1", 0)
-    assert await free_address(Address("127.0.0.1", 0)) == Address("127.0.0.1", 0)
+    assert await resolve_free_address(Address("localhost", 0)) == Address("127.0.0.1", 0)
+    assert await resolve_free_address(Address("127.0.0.1", 0)) == Address("127.0.0.1", 0)
 
 
 async def test_a_taken_port_is_reported_with_its_key() -> None:
@@ -41,9 +42,9 @@ async def test_a_taken_port_is_reported_with_its_key() -> None:
         address = Address(*other.getsockname())
         with (
             pytest.raises(StartFailure) as caught,
-            opening("grpc", Wanted("api.grpc.address", address)),
+            translate_listen_errors("grpc", Wanted("api.grpc.address", address)),
         ):
-            await free_address(address)
+            await resolve_free_address(address)
     failure = caught.value
     assert failure.exit_code == ExitCode.ADDRESS_IN_USE
     assert failure.message == f"the gRPC API cannot listen on {address}: the port is taken"
@@ -56,15 +57,15 @@ async def test_an_address_of_another_machine_has_its_own_error() -> None:
     address = Address("192.0.2.1", 0)
     with (
         pytest.raises(StartFailure, match="cannot assign requested address") as caught,
-        opening("rest", Wanted("api.rest.address", address)),
+        translate_listen_errors("rest", Wanted("api.rest.address", address)),
     ):
-        await free_address(address)
+        await resolve_free_address(address)
     assert caught.value.exit_code == ExitCode.CANNOT_LISTEN
 
 
 def test_the_port_of_a_hint_belongs_to_no_other_listener() -> None:
     """Instead of port 80 for etcd clients, the hint suggested the port of the REST API."""
     wanted = Wanted("node.listen_address", Address("127.0.0.1", 80))
-    with pytest.raises(StartFailure) as caught, opening("etcd", wanted):
+    with pytest.raises(StartFailure) as caught, translate_listen_errors("etcd", wanted):
         raise PermissionError(errno.EACCES, "Permission denied")
     assert "set node.listen_address to 127.0.0.1:2379, for" in str(caught.value.details["hint"])

@@ -173,6 +173,6 @@ def test_a_directory_of_another_user_is_reported(tmp_path: Path) -> None:
 
 def test_a_full_disk_has_its_own_error(tmp_path: Path) -> None:
     error = OSError(28, "No space left on device")
-    failure = data_directory.unusable(tmp_path, error)
+    failure = data_directory.directory_failure(tmp_path, error)
     assert failure.exit_code == ExitCode.DISK_FULL
     assert "no room in the data directory" in failure.message

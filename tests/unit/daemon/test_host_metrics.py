@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 
-from decube.daemon.host_metrics import CPU_WINDOW_S_MIN, HostMetrics
+from decube.daemon.metrics import CPU_WINDOW_S_MIN, HostMetrics
 from decube.kit.clock import ManualClock
 
 if TYPE_CHECKING:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.daemon.application import Application
-    from decube.daemon.facts import NodeFacts
+    from decube.daemon.node_state import NodeState
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def test_a_background_task_can_shut_down_the_server(
 ) -> None:
     addresses = []
 
-    async def stop(facts: NodeFacts) -> None:
+    async def stop(facts: NodeState) -> None:
         addresses.append(facts.rest_address)
         await wait_until_ready(tmp_path)
         raise StartFailure("the store accepts no writes", ExitCode.STORE_STOPPED, hint="restart it")
@@ -80,7 +80,7 @@ def test_a_server_continues_after_the_failure_of_a_background_task(
     """Any error that a background task did not expect ended the server."""
     runs = 0
 
-    async def fail_once(facts: NodeFacts) -> None:
+    async def fail_once(facts: NodeState) -> None:
         nonlocal runs
         runs += 1
         await wait_until_ready(tmp_path)
@@ -96,12 +96,12 @@ def test_a_server_continues_after_the_failure_of_a_background_task(
 
 
 def replace_tasks(
-    monkeypatch: pytest.MonkeyPatch, work: Callable[[NodeFacts], Coroutine[Any, Any, None]]
+    monkeypatch: pytest.MonkeyPatch, work: Callable[[NodeState], Coroutine[Any, Any, None]]
 ) -> None:
     """Replace the server's background tasks with one."""
     open_application = application.open_application
 
-    async def open_with_task(facts: NodeFacts, *others: object) -> Application:
+    async def open_with_task(facts: NodeState, *others: object) -> Application:
         opened = await open_application(facts, *others)
         return opened._replace(tasks=(Task("work", lambda: work(facts)),))
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.daemon.service_manager import keep_alive, notify, watchdog_interval_s
+from decube.daemon.process import notify, ping_watchdog, watchdog_interval_s
 from decube.kit.clock import ManualClock
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def test_the_watchdog_gets_two_messages_in_each_interval(
     clock = ManualClock()
 
     async def run_for(duration_s: float) -> None:
-        task = asyncio.create_task(keep_alive(10.0, clock))
+        task = asyncio.create_task(ping_watchdog(10.0, clock))
         await asyncio.sleep(0)
         await clock.advance(duration_s)
         task.cancel()

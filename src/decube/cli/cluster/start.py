@@ -30,7 +30,7 @@ def start(given: Given) -> int:
 
     file = read_cluster_file(text, name)
     import_structlog()
-    from decube.daemon.cluster import run_manager
+    from decube.daemon.cluster_manager import run_manager
 
     return run_manager(file, log_level="debug" if given.verbose else "info")
 

@@ -25,7 +25,7 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.snapshots.offline import blocking, open_snapshot
+from decube.parts.snapshots.offline import blocking_iterator, open_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -136,14 +136,14 @@ async def _make(
     from decube.store.embedded import restore_offline
 
     options = new_store_options(directory)
-    with blocking(dump) as pieces:
+    with blocking_iterator(dump) as pieces:
         return await asyncio.to_thread(restore_offline, pieces, options, replay=replay)
 
 
 def new_store_options(directory: Path) -> EmbeddedOptions:
     """Create the directories of a new store, and return its options."""
     from decube.config.settings import Settings
-    from decube.daemon.store import embedded_options
+    from decube.daemon.backends.stores import embedded_options
 
     options = embedded_options(Settings(), directory)
     for folder in (options.checkpoint_dir, options.log_dir):
@@ -156,13 +156,13 @@ def _replay(offline: Offline) -> ReplayLog | None:
     """Return the log to replay and its last point."""
     if offline.log_dir is None:
         return None
-    from decube.daemon.store import log_below
+    from decube.daemon.backends.stores import find_log_directory
     from decube.store.embedded import ReplayLog
     from decube.store.types import Revision
 
     to_time_s = parse_moment(offline.to_time).timestamp() if offline.to_time else None
     return ReplayLog(
-        log_dir=log_below(offline.log_dir),
+        log_dir=find_log_directory(offline.log_dir),
         to_revision=None if offline.to_revision is None else Revision(offline.to_revision),
         to_time_s=to_time_s,
     )

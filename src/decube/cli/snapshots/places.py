@@ -10,7 +10,7 @@ from decube.parts.snapshots import offline
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.snapshots.index import SnapshotIndex
+    from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
 
 

@@ -15,7 +15,7 @@ import msgspec
 from decube.cli.failures import report
 from decube.cli.snapshots.consequences import print_consequences
 from decube.cli.snapshots.tokens import restored_tokens
-from decube.daemon.recovery.later import NewerSnapshots
+from decube.daemon.recovery.newer_snapshots import NewerSnapshots
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Corrupt
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from decube.cli.snapshots.restore import Offline
     from decube.kit.encryption import Encryption
     from decube.model.recovery import RecoveryPlan, Rows
-    from decube.parts.snapshots.index import SnapshotIndex
+    from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
     from decube.store.embedded.log import LogEntry
 
@@ -56,7 +56,7 @@ class OfflineRecovery:
     async def recover_directory(self, directory: Path, revision: int) -> dict[str, Any]:
         """Correct a new data directory with the data of a revision. Returns the result's fields."""
         from decube.config.settings import Settings
-        from decube.daemon.store import open_embedded
+        from decube.daemon.backends.stores import open_embedded
         from decube.store.embedded.dump_contents import scan_dump
         from decube.store.types import KeyRange, RangeRequest
 
@@ -110,7 +110,7 @@ def consequences_of(plan: RecoveryPlan) -> dict[str, Any]:
 
 def _follow_log(log_dir: Path, collector: RowCollector, after: int) -> None:
     """Apply the writes of a log after a revision to the collected rows."""
-    from decube.daemon.store import log_below
+    from decube.daemon.backends.stores import find_log_directory
 
     def take(entry: LogEntry) -> None:
         if entry.revision <= after or not isinstance(entry.logged, Write):
@@ -122,6 +122,6 @@ def _follow_log(log_dir: Path, collector: RowCollector, after: int) -> None:
                 collector.put(change.kv.key, change.kv.value)
 
     try:
-        read_log(log_below(log_dir), take)
+        read_log(find_log_directory(log_dir), take)
     except Corrupt as error:
         report(f"revocations after the damage of the log are not known: {error.message}")

@@ -80,7 +80,7 @@ class RestoreSecret:
 
     async def finish_directory(self, manifest: Manifest, directory: Path) -> dict[str, Any]:
         """Check the store in a new data directory, and add the files that it needs."""
-        from decube.daemon.store import open_embedded
+        from decube.daemon.backends.stores import open_embedded
 
         store = await open_embedded(Settings(), directory)
         try:

@@ -56,7 +56,7 @@ def dump_log(
         decube store dump-log --file /var/lib/decube/etcd/wal/tail-1-00000000000000000042.frames
     """
     from decube.cli.store.output import print_json, print_simple
-    from decube.daemon.store import log_below
+    from decube.daemon.backends.stores import find_log_directory
     from decube.store.embedded.log import read_log
 
     print_entry = print_json if output == "json" else print_simple
@@ -65,7 +65,7 @@ def dump_log(
             _check_ours(file)
             place = file
         case Path(), None:
-            place = log_below(data_dir)
+            place = find_log_directory(data_dir)
         case _:
             raise Invalid("give either --data-dir or --file", field="data_dir")
     try:
@@ -146,7 +146,7 @@ async def _repair_directory(
 ) -> dict[str, Any]:
     from decube.cli.start import Given
     from decube.daemon import data_directory
-    from decube.daemon.store import log_below, log_directories, open_embedded
+    from decube.daemon.backends.stores import find_log_directory, log_directories, open_embedded
 
     given = (("--data-dir", str(data_dir)),) if data_dir is not None else ()
     settings = Given(config, given).loaded().settings
@@ -157,7 +157,7 @@ async def _repair_directory(
             hint="give its etcd port with --endpoints",
         )
     directory = data_directory.choose(settings.node.data_dir, os.environ)
-    log_below(log_directories(settings, directory)[0])  # opening would create a store
+    find_log_directory(log_directories(settings, directory)[0])  # opening would create a store
     store = await open_embedded(settings, directory)
     try:
         return await _repair(store, partial(store.txn, beyond_quota=True), directory, options)

@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
 from litestar.types import ASGIApp, Scope
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 from decube.daemon.api.page import index_page
-from decube.daemon.api.shapes import Health, Index
-from decube.daemon.health import problem_of
+from decube.daemon.health.checks import unhealthy_reason
 from decube.kit.clock import SystemClock
 from decube.model.timestamps import rfc3339
 from decube.serving.node_info import ALARMS, NodeInfo
 from decube.serving.rest.headers import headers_of, prefers_html
 from decube.serving.rest.openapi.schemas import STRING
-from decube.serving.rest.parameters import (
-    Query,
-    read_query,
-)
+from decube.serving.rest.parameters import Query, read_query
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response, json_response
 from decube.serving.rest.routing import get
@@ -41,6 +37,34 @@ ExcludedAlarm = Annotated[
     ),
 ]
 _SYSTEM_CLOCK = SystemClock()
+
+
+class Index(msgspec.Struct, frozen=True, kw_only=True):
+    """The paths to start with."""
+
+    name: str = "DeCube"
+    version: str
+    docs: str = "/docs"
+    openapi: str = "/openapi.json"
+    health: str = "/health"
+    node: str = "/node/info"
+    metrics: str = "/metrics"
+
+
+class Health(msgspec.Struct, frozen=True):
+    """The state of the server; `reason` says why it is unhealthy.
+
+    `role`, `term`, `lag_seconds` and `has_copy` are present only with replication.
+    """
+
+    status: Literal["healthy", "unhealthy"]
+    timestamp: str
+    is_leader: bool
+    role: Literal["primary", "standby"] | UnsetType = UNSET
+    term: int | UnsetType = UNSET
+    lag_seconds: float | UnsetType = UNSET
+    has_copy: bool | UnsetType = UNSET
+    reason: str | UnsetType = UNSET
 
 
 class NodeRoutes:
@@ -67,7 +91,7 @@ class NodeRoutes:
         node = self._node.node_info()
         if prefers_html(headers_of(scope)):
             # Identity providers redirect here with query parameters, which the page's script reads.
-            return index_page(node, problem_of(self._node, ""))
+            return index_page(node, unhealthy_reason(self._node, ""))
         read_query(scope, ())
         return json_response(200, Index(version=node.version), (b"vary", b"Accept"))
 
@@ -80,7 +104,7 @@ class NodeRoutes:
         has different data, because an operator has to decide between them, and while the
         orchestrator has unreadable objects or failing controllers.
         """
-        stopped = problem_of(self._node, excluded)
+        stopped = unhealthy_reason(self._node, excluded)
         node = self._node.node_info()
         reason = stopped or ("" if excluded else node.conflict or self._node.degraded())
         health = Health(

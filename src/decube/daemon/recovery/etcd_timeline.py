@@ -19,8 +19,7 @@ from msgspec.structs import replace
 from decube.kit.errors import Conflict, DecubeError
 from decube.model.recovery import TIMELINE_KEY, Rollback, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
-from decube.parts.snapshots.index import SnapshotIndex
-from decube.parts.snapshots.opening import open_settings
+from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -114,12 +113,12 @@ class EtcdTimeline:
 
     async def _later(self, restored: Rows, cluster_id: int, revision: int) -> Rows | None:
         """Return the rows of the old etcd's newest snapshot, if it is newer than the backup."""
-        from decube.daemon.recovery.later import NewerSnapshots  # noqa: PLC0415 - rarely needed
+        from decube.daemon.recovery.newer_snapshots import NewerSnapshots  # noqa: PLC0415 - rarely needed
 
         identity = self._snapshots.encryption.identity_file
         try:
             async with asyncio.timeout(_SNAPSHOTS_S_MAX):
-                index = SnapshotIndex(open_settings(self._snapshots, self._directory)[0])
+                index = SnapshotIndex(open_configured_location(self._snapshots, self._directory)[0])
                 file = Path(identity) if identity else None
                 newer = NewerSnapshots(
                     index, f"{cluster_id:016x}", file, self._encryption, _log.warning

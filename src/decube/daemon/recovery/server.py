@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.config.settings import Settings
-    from decube.daemon.backend import Backend
+    from decube.daemon.backends.backend import Backend
     from decube.kit.clock import Clock
     from decube.kit.encryption import Encryption
     from decube.model.recovery import Consequence, Rows

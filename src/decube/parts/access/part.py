@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING
 from decube.parts.access.api.policies import policy_endpoints
 from decube.parts.access.api.rest import AccessRoutes
 from decube.parts.access.policies import Policies
-from decube.parts.access.questions import Questions
-from decube.parts.access.service import Switch
-from decube.parts.access.signed_tokens import SignedTokens
-from decube.parts.access.tokens import Tokens
+from decube.parts.access.reviews import AccessReviews
+from decube.parts.access.service import AccessSwitch
+from decube.parts.access.tokens import SignedTokens, Tokens
 from decube.serving.part import Part
 from decube.serving.rest.routes import RestRoutes, RestStreams
 
@@ -50,9 +49,9 @@ class AccessPart(Part):
         """Return the routes below `/api/v1/access`."""
         control = self._control
         tokens = Tokens(self._store, self._unreadable, control)
-        switch = Switch(control, tokens, self._backend, self._exposure, self._mode)
+        switch = AccessSwitch(control, tokens, self._backend, self._exposure, self._mode)
         policies = Policies(self._store, self._unreadable, control)
         return RestRoutes(
-            AccessRoutes(switch, tokens, SignedTokens(control), Questions(control)),
+            AccessRoutes(switch, tokens, SignedTokens(control), AccessReviews(control)),
             *policy_endpoints(policies, control),
         )

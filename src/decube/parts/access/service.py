@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _SCHEME: Final = "bearer "
 
 
-class Switch:
+class AccessSwitch:
     """The state of access control."""
 
     def __init__(

@@ -6,30 +6,42 @@ the permission to impersonate them, as in Kubernetes, or to create the executor.
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
+from decube.access.authentication.signed_tokens.types import SignedTokenRequest
 from decube.access.permissions import Attributes, Permission
-from decube.access.users import ADMINISTRATORS
+from decube.access.users import ADMINISTRATORS, EXECUTORS
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Denied, Invalid, Unauthenticated
+from decube.kit.errors import Conflict, Denied, Invalid, Unauthenticated, Unavailable
 from decube.kit.ids import RandomIds
-from decube.parts.access.identities import authorizer_of, check_may_act_as, identity_of
-from decube.parts.access.questions import acting_user
+from decube.model.names import check_name
+from decube.model.timestamps import rfc3339
+from decube.parts.access.reviews import acting_user
+from decube.parts.access.types import SignedTokenCreated, SignedTokenView, Verification
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.access.authentication.authenticator import Authenticator
     from decube.access.authentication.bearer_tokens.service import BearerTokens, NewToken
     from decube.access.authentication.bearer_tokens.types import Token
+    from decube.access.authorization.authorizer import Authorizer
     from decube.access.control import AccessControl
     from decube.access.users import User
     from decube.objects.listing import Page
     from decube.objects.unreadable import UnreadableRows
-    from decube.parts.access.types import TokenDraft
+    from decube.parts.access.types import SignedTokenDraft, TokenDraft
     from decube.store.protocol import Store
 
 _CLOCK: Final = SystemClock()
 _SECONDS_MAX: Final = 100 * 365 * 24 * 3600
+_GROUPS: Final[Mapping[str, str]] = {
+    "executor": EXECUTORS,
+    "node": "system:nodes",
+    "service": "system:services",
+}
 
 
 class Tokens:
@@ -103,4 +115,106 @@ class Tokens:
             wanted = Attributes(Permission("create", "executors"), name=draft.name)
             authorizer_of(self._control).check(creator, wanted)
             return
-        check_may_act_as(self._control, creator, user, groups)
+        authorize_impersonation(self._control, creator, user, groups)
+
+
+class SignedTokens:
+    """Issues signed tokens to the users of requests."""
+
+    def __init__(self, control: AccessControl) -> None:
+        self._control = control
+
+    async def create(self, creator: User, draft: SignedTokenDraft) -> SignedTokenCreated:
+        """Issue a token for the creator, or for another user that it may impersonate.
+
+        Raises `Invalid`, `Denied`, and `Conflict` while access control is off: then requests need
+        no token.
+        """
+        authenticator = self._authenticator()
+        user, groups = self._identity(creator, draft)
+        new = await authenticator.signed.issue(
+            SignedTokenRequest(
+                user=user,
+                groups=groups,
+                audience=draft.audience,
+                ttl_s=draft.expires_in_seconds,
+                origin=creator,
+            )
+        )
+        info = SignedTokenView(
+            id=new.id,
+            user=user,
+            groups=groups,
+            audience=draft.audience,
+            expires_at=_timestamp(new.ends_at_s),
+            expires_in_seconds=new.ttl_s,
+        )
+        return SignedTokenCreated(info, new.text)
+
+    async def verify(self, token: str, audience: str) -> Verification:
+        """Check a token for the service that received it. Raises `Conflict` like `create`."""
+        try:
+            user = await self._authenticator().user_of_signed(token, audience)
+        except Unauthenticated as error:
+            return Verification(valid=False, reason=error.message)
+        return Verification(
+            valid=True, user=user.name, groups=user.groups, expires_at=_timestamp(user.expires_at_s)
+        )
+
+    def _authenticator(self) -> Authenticator:
+        # The Kubernetes API keeps an authenticator also while access control is off.
+        if self._control.authenticator is None or not self._control.is_on:
+            raise Conflict(
+                "access control is off: requests need no token",
+                reason="access_off",
+                hint="`decube access init` turns it on",
+            )
+        return self._control.authenticator
+
+    def _identity(self, creator: User, draft: SignedTokenDraft) -> tuple[str, tuple[str, ...]]:
+        """Return the user and groups of a token. Raises `Invalid` and `Denied`."""
+        if not draft.name:
+            if draft.groups or draft.kind != "user":
+                raise Invalid("name is required for another user than yourself", field="name")
+            return creator.name, creator.groups
+        user, groups = identity_of(draft)
+        authorize_impersonation(self._control, creator, user, groups)
+        return user, groups
+
+
+def identity_of(draft: TokenDraft | SignedTokenDraft) -> tuple[str, tuple[str, ...]]:
+    """Return the user and the groups of a token. Raises `Invalid`."""
+    if draft.kind == "user":
+        return draft.name, draft.groups
+    if draft.groups:
+        raise Invalid(f"the groups of {draft.kind}s are given: leave them out", field="groups")
+    return f"system:{draft.kind}:{check_name(draft.name)}", (_GROUPS[draft.kind],)
+
+
+def authorize_impersonation(
+    control: AccessControl, creator: User, user: str, groups: tuple[str, ...]
+) -> None:
+    """Raise `Denied` if the creator may not act as a user with these groups."""
+    if ADMINISTRATORS in creator.groups:
+        return
+    authorizer = authorizer_of(control)
+    if user != creator.name:
+        authorizer.check(creator, _impersonation("users", user))
+    for group in groups:
+        if group not in creator.groups:
+            authorizer.check(creator, _impersonation("groups", group))
+
+
+def authorizer_of(control: AccessControl) -> Authorizer:
+    """Return the authorizer. Raises `Unavailable` if access control was just turned off."""
+    if control.authorizer is None:
+        raise Unavailable("access control was turned off during the request")
+    return control.authorizer
+
+
+def _impersonation(resource: str, name: str) -> Attributes:
+    return Attributes(Permission("impersonate", resource, ""), name=name)
+
+
+def _timestamp(moment_s: float) -> str:
+    return rfc3339(datetime.fromtimestamp(moment_s, UTC))

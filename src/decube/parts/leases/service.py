@@ -25,7 +25,7 @@ from decube.objects.listing import ListQuery
 from decube.objects.objects import ATTEMPTS_MAX, Objects
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.leases.names import free_name, read_name, require_name
-from decube.parts.leases.tenure import NAMESPACE, Moved, Tenures
+from decube.parts.leases.store_leases import NAMESPACE, LeaseMoved, StoreLeases
 from decube.parts.leases.types import (
     TTL_S_DEFAULT,
     LeaseSpec,
@@ -110,7 +110,7 @@ class Leases:
         self._objects = Objects(
             store, LEASES, unreadable or UnreadableRows(), clock=clock, ids=ids or RandomIds()
         )
-        self._tenures = Tenures(store, self._objects, clock)
+        self._tenures = StoreLeases(store, self._objects, clock)
 
     async def create(self, draft: LeaseDraft) -> Created:
         """Grant a lease.
@@ -232,7 +232,7 @@ class Leases:
     async def _listed(self, lease: NamedLease) -> LeaseView | None:
         try:
             return await self._tenures.look(lease)
-        except (NotFound, Moved):
+        except (NotFound, LeaseMoved):
             # The lease can have moved to another store lease after the page's revision.
             with contextlib.suppress(NotFound):
                 return await self.get(lease.metadata.name)
@@ -249,6 +249,6 @@ class Leases:
 async def _settled(attempt: Callable[[], Awaitable[Result]]) -> Result:
     """Repeat an operation while other clients move the lease, with a limit."""
     for _ in range(ATTEMPTS_MAX):
-        with contextlib.suppress(Moved):
+        with contextlib.suppress(LeaseMoved):
             return await attempt()
     raise Conflict(f"other clients changed the lease {ATTEMPTS_MAX} times: try again")

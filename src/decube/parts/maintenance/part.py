@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from decube.parts.maintenance.tasks.history_compaction import HistoryCompaction
 from decube.parts.maintenance.tasks.object_counts import ObjectCounts
-from decube.parts.maintenance.tasks.store_alarms import log_troubles
+from decube.parts.maintenance.tasks.store_alarms import monitor_store
 from decube.serving.part import Part, Task
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from prometheus_client import CollectorRegistry
 
-    from decube.parts.maintenance.tasks.store_alarms import Troubles
+    from decube.parts.maintenance.tasks.store_alarms import StoreErrors
     from decube.store.protocol import Store
     from decube.store.types import KeyRange
 
@@ -33,9 +33,9 @@ class MaintenancePart(Part):
         counts = ObjectCounts(store, resources, metrics=metrics)
         self._tasks = [Task("object-counts", counts.run)]
 
-    def add_troubles(self, troubles: Troubles, alarm: Callable[[], str]) -> None:
+    def add_troubles(self, troubles: StoreErrors, alarm: Callable[[], str]) -> None:
         """Log the troubles of an embedded store."""
-        self._tasks.append(Task("store-alarms", partial(log_troubles, troubles, alarm)))
+        self._tasks.append(Task("store-alarms", partial(monitor_store, troubles, alarm)))
 
     def add_compaction(self, own: Store, retention_s: float) -> None:
         """Compact the store by time; 0 keeps all history.

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.kit.addresses import Address
     from decube.kit.clock import Clock
     from decube.model.replication import ReplicationState
-    from decube.parts.replication.types import SentRevision
+    from decube.parts.replication.service import SentRevision
     from decube.store.dump_files import DumpPiece
     from decube.store.embedded import EmbeddedStore
     from decube.store.embedded.replication import Replication
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 _log = structlog.get_logger("decube.replication")
 
 HTTPS = "https://"
-LOOK_INTERVAL_S = 0.2
+POLL_INTERVAL_S = 0.2
 # The etcd port waits as long for a primary to be found.
 PRIMARY_WAIT_S_MAX = 3.0
 
@@ -183,8 +183,8 @@ class Membership:
         """Make the store forward to the primary, and wait a moment if none is connected."""
         waited_s = 0.0
         while not await self.follow_role() and waited_s < PRIMARY_WAIT_S_MAX:
-            await self._clock.sleep(LOOK_INTERVAL_S)
-            waited_s += LOOK_INTERVAL_S
+            await self._clock.sleep(POLL_INTERVAL_S)
+            waited_s += POLL_INTERVAL_S
 
     def connect(self) -> None:
         """Start replicating, and send the addresses of the open ports to the peers."""
@@ -200,7 +200,7 @@ class Membership:
         self.connect()
         while True:
             await self.follow_role()
-            await self._clock.sleep(LOOK_INTERVAL_S)
+            await self._clock.sleep(POLL_INTERVAL_S)
 
 
 def _may_lose_writes(state: ReplicationState) -> bool:

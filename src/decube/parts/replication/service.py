@@ -12,8 +12,22 @@ from decube.model.replication import NOT_REPLICATED, ReplicationState
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.replication.types import SentRevision
     from decube.store.protocol import Store
+
+
+class SentWrite(msgspec.Struct, frozen=True):
+    """A key with its new value, None if it was deleted, and the lease it is attached to."""
+
+    key: bytes
+    value: bytes | None
+    lease: int = 0
+
+
+class SentRevision(msgspec.Struct, frozen=True):
+    """All writes of one revision."""
+
+    revision: int
+    writes: tuple[SentWrite, ...]
 
 
 class Replicator(Protocol):

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from decube.keyring.snapshots import SnapshotKeys
     from decube.model.recovery import Consequence
-    from decube.parts.snapshots.index import SnapshotIndex
+    from decube.parts.snapshots.locations import SnapshotIndex
     from decube.store.dump_files import DumpPiece
     from decube.store.protocol import StoreDump
     from decube.store.types import Revision, StoreStatus

@@ -13,8 +13,7 @@ from decube.archives.encryption import DecryptionKeys
 from decube.archives.location.credentials import allows_metadata
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.errors import Closed, Invalid, NotFound
-from decube.parts.snapshots.index import SnapshotIndex
-from decube.parts.snapshots.places import open_location, parse_place
+from decube.parts.snapshots.locations import SnapshotIndex, open_location, parse_snapshot_url
 from decube.parts.snapshots.reader import SnapshotReader
 
 if TYPE_CHECKING:
@@ -43,7 +42,7 @@ async def find_snapshots(
 
     Raises `Invalid`, `NotFound`, `Damaged`, `Unimplemented` and what the location raises.
     """
-    location, snapshot_id = parse_place(place)
+    location, snapshot_id = parse_snapshot_url(place)
     allowed = allows_metadata(os.environ)
     index = SnapshotIndex(open_location(location, os.environ, metadata_allowed=allowed))
     await asyncio.to_thread(_check_is_there, index.location)
@@ -119,7 +118,7 @@ async def open_snapshot(
 
 
 @contextmanager
-def blocking(pieces: AsyncGenerator[bytes, None]) -> Iterator[Iterator[bytes]]:
+def blocking_iterator(pieces: AsyncGenerator[bytes, None]) -> Iterator[Iterator[bytes]]:
     """Let a thread read a stream of the event loop; after the block, its next read fails."""
     loop = asyncio.get_running_loop()
     ended = False

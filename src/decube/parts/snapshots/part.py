@@ -12,9 +12,8 @@ from decube.archives.settings import decrypts_new
 from decube.kit.version import product_version
 from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
-from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
 from decube.parts.snapshots.metrics import SnapshotMetrics
-from decube.parts.snapshots.opening import open_settings
 from decube.parts.snapshots.service import Snapshots
 from decube.parts.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
 from decube.serving.part import GrpcCall, Part, Task
@@ -52,7 +51,7 @@ class SnapshotsPart(Part):
         self._store = store
         self._settings = settings
         self._role = role
-        location, recipients = open_settings(settings, data_directory)
+        location, recipients = open_configured_location(settings, data_directory)
         identity_file = settings.encryption.identity_file
         if recipients is not None and not decrypts_new(recipients, identity_file):
             _log.warning(

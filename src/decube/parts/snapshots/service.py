@@ -17,12 +17,11 @@ from decube.kit.errors import Closed, Conflict, Damaged, Invalid, NotFound
 from decube.model.names import shown
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.activity import Activities, Activity, progress_of, view_of
-from decube.parts.snapshots.creation import Creation
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
+from decube.parts.snapshots.reads import SnapshotReads, damaged_manifest_result
 from decube.parts.snapshots.tar_archive import packed_bytes, unpack
 from decube.parts.snapshots.types import SnapshotKind, check_draft
-from decube.parts.snapshots.verification import unreadable
-from decube.parts.snapshots.whole_reads import WholeReads
+from decube.parts.snapshots.writer import SnapshotWriter
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Sequence
@@ -71,7 +70,7 @@ class Snapshots:
         self._clock = dependencies.clock
         self._ids = dependencies.ids
         self._check_role = dependencies.check_role
-        self._creation = Creation(
+        self._creation = SnapshotWriter(
             dependencies.source,
             dependencies.index,
             options.form,
@@ -79,7 +78,7 @@ class Snapshots:
             dependencies.keys,
         )
         self._activities = Activities()
-        self._whole_reads = WholeReads(dependencies, self._activities, options.identity_file)
+        self._whole_reads = SnapshotReads(dependencies, self._activities, options.identity_file)
         self._tasks: set[asyncio.Task[SnapshotView]] = set()
         self._incoming: set[str] = set()
         self._closed = False
@@ -208,7 +207,7 @@ class Snapshots:
         try:
             manifest = await self.index.get(snapshot_id)
         except Damaged as error:
-            return unreadable(snapshot_id, error)
+            return damaged_manifest_result(snapshot_id, error)
         return await self._whole_reads.verify(manifest)
 
     async def preview(

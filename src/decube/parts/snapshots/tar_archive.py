@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator
 
     from decube.archives.chunk_entry import ChunkEntry
-    from decube.parts.snapshots.index import SnapshotIndex
+    from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
     from decube.parts.snapshots.reader import SnapshotReader
 

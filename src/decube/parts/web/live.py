@@ -71,7 +71,7 @@ class ChangedLine(msgspec.Struct, frozen=True, kw_only=True):
 Line = StateLine | ChangedLine
 
 
-class Live:
+class LiveUpdates:
     """Makes the streams. `statistics` is None without an embedded store.
 
     `others` yield when lists changed that are not in the store, by their names. `looks` are for

@@ -13,7 +13,7 @@ from decube.serving.rest.routes import RestRoutes, RestStreams
 if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.access.web_sessions import WebSessions
-    from decube.parts.web.live import Live
+    from decube.parts.web.live import LiveUpdates
     from decube.parts.web.sign_ins import SignIns
 
 
@@ -21,7 +21,11 @@ class WebPart(Part):
     """The routes below `/web` and `/api/v1/web`, and `/api/v1/live`."""
 
     def __init__(
-        self, live: Live, sessions: WebSessions, guard: Guard, sign_ins: SignIns | None = None
+        self,
+        live: LiveUpdates,
+        sessions: WebSessions,
+        guard: Guard,
+        sign_ins: SignIns | None = None,
     ) -> None:
         self._live = live
         self._sessions = sessions

@@ -19,7 +19,7 @@ from decube.access.guard import Presented
 from decube.access.users import User
 from decube.access.web_sessions import Credential
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unauthenticated, Unavailable
-from decube.parts.web.provider import Provider
+from decube.parts.web.oidc_client import OidcClient
 from decube.parts.web.types import SignInStarted
 
 if TYPE_CHECKING:
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from decube.kit.ids import Ids
     from decube.parts.web.types import SignInReturn
 
-RENEWED_S_BEFORE: Final = 30.0
-AGAIN_S: Final = 10.0
+REFRESH_MARGIN_S: Final = 30.0
+RETRY_INTERVAL_S: Final = 10.0
 
 
 class _Accepted(NamedTuple):
@@ -63,13 +63,13 @@ class SignIns:
         self._clock = clock
         self._ids = ids
         self._providers = {
-            one.issuer.url: Provider(one.issuer, one.issuer.web_client, clock)
+            one.issuer.url: OidcClient(one.issuer, one.issuer.web_client, clock)
             for one in (configuration.jwt if configuration is not None else ())
             if one.issuer.web_client is not None
         }
 
     @property
-    def providers(self) -> Sequence[Provider]:
+    def providers(self) -> Sequence[OidcClient]:
         """The providers in the order of the configuration; none while nothing needs a user."""
         return tuple(self._providers.values()) if self._authenticator() is not None else ()
 
@@ -116,7 +116,7 @@ class SignIns:
         renewal = _Renewal(self, provider, accepted, tokens.refresh_token, self._clock)
         return self._sessions.start(_credential(accepted), renewal.current)
 
-    async def accepted(self, token: str, provider: Provider, address: str = "") -> _Accepted:
+    async def accepted(self, token: str, provider: OidcClient, address: str = "") -> _Accepted:
         """Let access control check a new token. Raises `Unauthenticated` with the reason."""
         jwt = read_jwt(token)
         authenticator = self._authenticator()
@@ -129,7 +129,9 @@ class SignIns:
             issued_s, now_s = jwt.claims.get("iat"), self._clock.now().timestamp()
             leeway_s = provider.issuer.clock_leeway.seconds
             # The provider has just issued it.
-            if isinstance(issued_s, int | float) and abs(issued_s - now_s) > max(leeway_s, AGAIN_S):
+            if isinstance(issued_s, int | float) and abs(issued_s - now_s) > max(
+                leeway_s, RETRY_INTERVAL_S
+            ):
                 late = "behind" if issued_s > now_s else "ahead of"
                 raise Unauthenticated(
                     f"the clock of this server is {abs(issued_s - now_s):.0f} s {late} that of "
@@ -140,7 +142,7 @@ class SignIns:
         leeway_s = provider.issuer.clock_leeway.seconds
         return _Accepted(token, jwt.text_of("sub"), user.expires_at_s - leeway_s)
 
-    def _provider(self, url: str) -> Provider:
+    def _provider(self, url: str) -> OidcClient:
         found = self._providers.get(url)
         if found is None:
             raise NotFound("the web page has no sign-in at this issuer")
@@ -153,7 +155,7 @@ class _Renewal:
     def __init__(
         self,
         sign_ins: SignIns,
-        provider: Provider,
+        provider: OidcClient,
         accepted: _Accepted,
         refresh_token: str,
         clock: Clock,
@@ -172,10 +174,10 @@ class _Renewal:
 
         Raises `Unauthenticated` if the provider ended the session, `Unavailable` if it is silent.
         """
-        if self._left_s() > RENEWED_S_BEFORE:
+        if self._left_s() > REFRESH_MARGIN_S:
             return _credential(self._accepted)
         async with self._renewing:
-            if self._refresh_token and self._left_s() <= RENEWED_S_BEFORE:
+            if self._refresh_token and self._left_s() <= REFRESH_MARGIN_S:
                 await self._renew()
         if self._left_s() > 0:
             return _credential(self._accepted)
@@ -191,7 +193,7 @@ class _Renewal:
     async def _renew(self) -> None:
         """Ask for a new token, at most every few seconds while the provider is silent."""
         now_s = self._clock.monotonic_s()
-        if self._failure is not None and now_s - self._failed_s < AGAIN_S:
+        if self._failure is not None and now_s - self._failed_s < RETRY_INTERVAL_S:
             return
         try:
             tokens = await self._provider.tokens(

@@ -12,9 +12,9 @@ from decube.kit.clock import ManualClock
 from decube.kit.errors import Closed
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.parts.maintenance.tasks.store_alarms import (
-    LOOK_INTERVAL_S,
+    POLL_INTERVAL_S,
     STOPPED_GRACE_S,
-    log_troubles,
+    monitor_store,
 )
 
 if TYPE_CHECKING:
@@ -27,9 +27,9 @@ async def entries_of(
     """Return the log's entries until the store is closed."""
     clock = ManualClock()
     with capture_logs() as entries:
-        task = asyncio.create_task(log_troubles(problems, alarm, clock))
+        task = asyncio.create_task(monitor_store(problems, alarm, clock))
         await asyncio.sleep(0)
-        await clock.advance(10 * LOOK_INTERVAL_S)
+        await clock.advance(10 * POLL_INTERVAL_S)
         await task
     return entries
 
@@ -73,11 +73,11 @@ async def test_an_alarm_and_its_end_are_logged_once() -> None:
 
 async def test_a_server_whose_store_stopped_writing_exits_after_a_grace_period() -> None:
     clock = ManualClock()
-    task = asyncio.create_task(log_troubles(lambda: ("the disk failed", None), str, clock))
+    task = asyncio.create_task(monitor_store(lambda: ("the disk failed", None), str, clock))
     await asyncio.sleep(0)
-    await clock.advance(STOPPED_GRACE_S - LOOK_INTERVAL_S)
+    await clock.advance(STOPPED_GRACE_S - POLL_INTERVAL_S)
     assert not task.done()
-    await clock.advance(2 * LOOK_INTERVAL_S)
+    await clock.advance(2 * POLL_INTERVAL_S)
     with pytest.raises(StartFailure, match="the disk failed") as ended:
         await task
     assert ended.value.exit_code == ExitCode.STORE_STOPPED

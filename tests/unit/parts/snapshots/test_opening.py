@@ -11,7 +11,7 @@ from decube.archives.encryption import Recipients
 from decube.archives.location.bucket import BucketLocation
 from decube.archives.settings import decrypts_new
 from decube.config.sections.snapshot import SnapshotSettings
-from decube.parts.snapshots.opening import open_settings
+from decube.parts.snapshots.locations import open_configured_location
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,7 +26,7 @@ def test_the_setting_allows_the_metadata_service(
     for name in ("GCE_METADATA_HOST", "GCE_METADATA_IP", "GOOGLE_APPLICATION_CREDENTIALS"):
         monkeypatch.delenv(name, raising=False)
     settings = SnapshotSettings(location="gs://backups", metadata_credentials=allowed)
-    location, _ = open_settings(settings, tmp_path)
+    location, _ = open_configured_location(settings, tmp_path)
     assert isinstance(location, BucketLocation)
     assert (location.refusal is None) == allowed
 

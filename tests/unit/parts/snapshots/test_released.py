@@ -11,7 +11,7 @@ from tests.support.stores import embedded
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
-from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.service import Snapshots
 from decube.store.types import KeyRange, RangeRequest
 

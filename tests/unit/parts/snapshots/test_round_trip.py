@@ -15,9 +15,9 @@ from decube.archives.encryption import DecryptionKeys, Recipients
 from decube.archives.location.directory import DirectoryLocation
 from decube.archives.writing import cut, write_chunks
 from decube.kit.errors import Damaged, Denied, Invalid
-from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.reader import SnapshotReader
-from decube.parts.snapshots.verification import verify
+from decube.parts.snapshots.reads import verify
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

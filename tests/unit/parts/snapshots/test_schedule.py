@@ -19,7 +19,7 @@ from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.ids import SequentialIds
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
-from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.metrics import SnapshotMetrics
 from decube.parts.snapshots.service import SnapshotDraft, Snapshots
 from decube.parts.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule

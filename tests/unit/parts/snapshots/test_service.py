@@ -24,11 +24,11 @@ from decube.kit.errors import (
     NotFound,
     Unavailable,
 )
-from decube.parts.snapshots.chunk_files import ChunkFile
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
-from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.locations import SnapshotIndex
+from decube.parts.snapshots.reader import ChunkFile
+from decube.parts.snapshots.reads import READERS_MAX
 from decube.parts.snapshots.service import SnapshotDraft, Snapshots
-from decube.parts.snapshots.whole_reads import READERS_MAX
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from decube.archives.location.directory import DirectoryLocation
 from decube.archives.unfinished import UnfinishedChunks
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
-from decube.parts.snapshots.index import SnapshotIndex
+from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.service import SnapshotDraft
 from decube.store.types import Put, Txn
 

@@ -25,7 +25,7 @@ from decube.access.authentication.jwt import read_jwt
 from decube.access.web_sessions import WebSession, WebSessions
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.ids import RandomIds
-from decube.parts.web.sign_ins import AGAIN_S, SignIns
+from decube.parts.web.sign_ins import RETRY_INTERVAL_S, SignIns
 from decube.parts.web.types import SignInReturn, SignInStarted
 
 if TYPE_CHECKING:
@@ -161,7 +161,7 @@ async def test_a_silent_provider_interrupts_a_session_only_after_its_token(page:
     with pytest.raises(Unavailable, match="cannot reach 127"):
         await page.token(session)
     page.provider.is_broken = False
-    await page.clock.advance(AGAIN_S)
+    await page.clock.advance(RETRY_INTERVAL_S)
     assert await page.token(session) != first
 
 

@@ -15,17 +15,10 @@ from litestar.types import ASGIApp, Scope
 from decube.access.authorization.types import GROUP, Subject
 from decube.kit.errors import Invalid
 from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Namespace
+from decube.parts.access.api.bodies import Granted, Policy, PolicyList, Revoked, item_of, policy_of
 from decube.parts.access.api.rest import ROOT
-from decube.parts.access.api.shapes import (
-    Granted,
-    Policy,
-    PolicyList,
-    Revoked,
-    item_of,
-    policy_of,
-)
 from decube.parts.access.policies import KINDS
-from decube.parts.access.questions import acting_user
+from decube.parts.access.reviews import acting_user
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.parameters import (
     ContinueToken,

@@ -9,7 +9,7 @@ from litestar.types import Scope
 
 from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Invalid
-from decube.parts.access.api.shapes import (
+from decube.parts.access.api.bodies import (
     AccessChange,
     AdministratorCreated,
     AllowedList,
@@ -44,10 +44,9 @@ from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 
 if TYPE_CHECKING:
-    from decube.parts.access.questions import Questions
-    from decube.parts.access.service import Switch
-    from decube.parts.access.signed_tokens import SignedTokens
-    from decube.parts.access.tokens import Tokens
+    from decube.parts.access.reviews import AccessReviews
+    from decube.parts.access.service import AccessSwitch
+    from decube.parts.access.tokens import SignedTokens, Tokens
     from decube.parts.access.types import SignedTokenView, TokenView
 
 ROOT: Final = "/api/v1/access"
@@ -68,7 +67,11 @@ class AccessRoutes:
     """The handlers of the routes of access control, apart from roles and bindings."""
 
     def __init__(
-        self, switch: Switch, tokens: Tokens, signed_tokens: SignedTokens, questions: Questions
+        self,
+        switch: AccessSwitch,
+        tokens: Tokens,
+        signed_tokens: SignedTokens,
+        questions: AccessReviews,
     ) -> None:
         self._switch = switch
         self._tokens = tokens

@@ -11,7 +11,7 @@ from litestar.types import ASGIApp, Scope
 
 from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
 from decube.model.names import SUBDOMAIN_LENGTH_MAX, SUBDOMAIN_PATTERN
-from decube.parts.leases.api.shapes import (
+from decube.parts.leases.api.bodies import (
     LeaseCreation,
     LeaseFound,
     LeaseGranted,

@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 COMPACTION_INTERVAL_S_MAX = 3600.0
-LOOKS_PER_INTERVAL = 10
+SAMPLES_PER_INTERVAL = 10
 # Prevents a busy loop with a retention of milliseconds.
-LOOK_INTERVAL_S_MIN = 0.1
+SAMPLE_INTERVAL_S_MIN = 0.1
 _FRESH = Revision(1)
 
 _log = structlog.get_logger("decube.compaction")
@@ -78,7 +78,7 @@ class HistoryCompaction:
         self._clock = clock
         self._retention_s = retention_s
         self._interval_s = min(retention_s, COMPACTION_INTERVAL_S_MAX)
-        self._look_interval_s = max(self._interval_s / LOOKS_PER_INTERVAL, LOOK_INTERVAL_S_MIN)
+        self._look_interval_s = max(self._interval_s / SAMPLES_PER_INTERVAL, SAMPLE_INTERVAL_S_MIN)
         self._window = RevisionWindow()
         self._compacted = _FRESH
         self._compacted_s = clock.monotonic_s()

@@ -22,17 +22,17 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
 
-    Troubles = Callable[[], tuple[str | None, str | None]]
+    StoreErrors = Callable[[], tuple[str | None, str | None]]
 
-LOOK_INTERVAL_S = 1.0
+POLL_INTERVAL_S = 1.0
 STOPPED_GRACE_S = 60.0
 _SYSTEM_CLOCK = SystemClock()
 
 _log = structlog.get_logger("decube.store")
 
 
-async def log_troubles(
-    troubles: Troubles, alarm: Callable[[], str], clock: Clock = _SYSTEM_CLOCK
+async def monitor_store(
+    troubles: StoreErrors, alarm: Callable[[], str], clock: Clock = _SYSTEM_CLOCK
 ) -> None:
     """Log troubles until the store is closed. `troubles` is the method of the embedded store.
 
@@ -65,7 +65,7 @@ async def log_troubles(
                 hint="check the disk, then start the server again: it recovers all acknowledged "
                 "writes from its files",
             )
-        await clock.sleep(LOOK_INTERVAL_S)
+        await clock.sleep(POLL_INTERVAL_S)
 
 
 def _log_alarm(before: str, now: str) -> str:

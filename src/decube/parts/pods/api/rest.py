@@ -12,7 +12,7 @@ from decube.kit.errors import Invalid
 from decube.model import labels, names
 from decube.model.names import NAMESPACE_DEFAULT, shown
 from decube.model.selector_text import parse_selector
-from decube.parts.pods.api.shapes import (
+from decube.parts.pods.api.bodies import (
     BookmarkLine,
     PodChangeLine,
     PodCreation,

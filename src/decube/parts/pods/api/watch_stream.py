@@ -18,7 +18,7 @@ import msgspec
 import structlog
 
 from decube.kit.errors import DecubeError, Internal
-from decube.parts.pods.api.shapes import BookmarkLine, PodChangeLine
+from decube.parts.pods.api.bodies import BookmarkLine, PodChangeLine
 from decube.parts.pods.types import Pod, view_of
 from decube.serving.rest.errors import ErrorDetail, error_detail
 from decube.serving.rest.responses import NDJSON, STREAMED

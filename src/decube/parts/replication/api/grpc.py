@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from decube.kit.errors import Invalid
-from decube.parts.replication.types import SentRevision, SentWrite
+from decube.parts.replication.service import SentRevision, SentWrite
 from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.snapshots.api.shapes import (
+from decube.parts.snapshots.api.bodies import (
     SnapshotCreated,
     SnapshotCreation,
     SnapshotFound,

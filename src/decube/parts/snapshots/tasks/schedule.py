@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.snapshots.manifest import Manifest
     from decube.parts.snapshots.service import Snapshots
 
-LOOK_INTERVAL_S_MAX: Final = 30.0
+POLL_INTERVAL_S_MAX: Final = 30.0
 """The longest time until a new leader continues the schedule."""
 JITTER: Final = 0.1
 RETRY_S_MIN: Final = 5.0
@@ -82,7 +82,7 @@ class SnapshotSchedule:
         interval_s = plan.interval_s or CLEANUP_INTERVAL_S
         self._interval_s = interval_s
         self._intervals = _drawn(interval_s)
-        self._looks = _drawn(min(LOOK_INTERVAL_S_MAX, interval_s))
+        self._looks = _drawn(min(POLL_INTERVAL_S_MAX, interval_s))
         retry_s = min(RETRY_S_MIN, interval_s)
         self._retries = Backoff(
             BackoffPolicy(initial_s=retry_s, max_s=max(retry_s, min(RETRY_S_MAX, interval_s)))

@@ -23,7 +23,7 @@ from decube.serving.rest.streams import until_stream_ends
 if TYPE_CHECKING:
     from litestar.types import Receive, Send
 
-    from decube.parts.web.live import Live
+    from decube.parts.web.live import LiveUpdates
     from decube.serving.rest.routes import RestStreams
 
 _HEADERS: Final = (NDJSON, (b"cache-control", b"no-store"), STREAMED)
@@ -34,7 +34,7 @@ _log = structlog.get_logger("decube.api.rest")
 class LiveRoutes:
     """The handler of the stream that keeps the web page up to date."""
 
-    def __init__(self, live: Live, streams: RestStreams) -> None:
+    def __init__(self, live: LiveUpdates, streams: RestStreams) -> None:
         self._live = live
         self._streams = streams
 

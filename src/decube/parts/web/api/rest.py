@@ -9,8 +9,8 @@ from litestar.types import ASGIApp, Scope
 from decube.access.users import ANONYMOUS
 from decube.access.web_sessions import CODE_S_MAX, Credential
 from decube.kit.errors import Conflict, Denied
-from decube.parts.web.api.shapes import WebCode, WebSessionCreated, WebSignIn
 from decube.parts.web.files import compressed, page_file
+from decube.parts.web.types import WebCode, WebSessionCreated, WebSignIn
 from decube.serving.rest.access import session_of, user_of
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Final
 from litestar.types import Scope
 
 from decube.kit.errors import Denied, NotFound
-from decube.parts.web.api.shapes import WebSessionCreated
 from decube.parts.web.types import (
     IdentityProvider,
     ProviderList,
     SignInReturn,
     SignInStart,
     SignInStarted,
+    WebSessionCreated,
 )
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE

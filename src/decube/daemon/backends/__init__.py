@@ -1,0 +1,1 @@
+"""Opens the store of each `store.backend`: embedded, etcd, cluster and tikv."""

@@ -1,0 +1,150 @@
+"""Opens the server's store, and with an embedded store its replication and the etcd port.
+
+The order matters: clients cannot write before the server's role in replication is known.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from decube.config.replication import replicates
+from decube.daemon.backends.stores import open_embedded, open_remote
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from contextlib import AsyncExitStack
+    from pathlib import Path
+
+    from decube.access.server_secrets import ServerSecrets
+    from decube.daemon.backends.core_logs import CoreLogRelay
+    from decube.daemon.data_directory import DataDirectory
+    from decube.daemon.listeners import Listeners
+    from decube.daemon.metrics import Statistics
+    from decube.daemon.node_state import NodeState
+    from decube.parts.maintenance.tasks.store_alarms import StoreErrors
+    from decube.parts.replication.membership import Membership
+    from decube.parts.snapshots.dependencies import Restore
+    from decube.store.embedded import EmbeddedStore
+    from decube.store.protocol import Store
+    from decube.store.types import Txn, TxnResult
+
+
+class Backend(NamedTuple):
+    """`store` is for the application: on a standby it forwards writes to the primary.
+
+    `own` is the server's own copy. `exposure` returns what access control cannot protect; an
+    external etcd has it. The other fields are for an embedded store, `logs` and `secrets` also for
+    TiKV.
+    """
+
+    store: Store
+    own: Store
+    exposure: Callable[[], Awaitable[str]] | None = None
+    statistics: Statistics | None = None
+    logs: CoreLogRelay | None = None
+    restore: Restore | None = None
+    # Writes a few rows of the server itself although the quota is exhausted.
+    write_anyway: Callable[[Txn], Awaitable[TxnResult]] | None = None
+    troubles: StoreErrors | None = None
+    was_primary: bool = False
+    # Called when clients can renew their leases.
+    start_leases: Callable[[], None] | None = None
+    replication: Membership | None = None
+    secrets: ServerSecrets | None = None
+    # Whether the etcd port requires etcd's own users.
+    requires_users: Callable[[], bool] = bool
+
+    def is_standby(self) -> bool:
+        """Return whether another server has the current data."""
+        return self.replication is not None and self.replication.store.is_standby
+
+
+async def open_backend(
+    directory: DataDirectory, listeners: Listeners, facts: NodeState, resources: AsyncExitStack
+) -> Backend:
+    """Open the store, and for an embedded store the ports that the Rust core serves."""
+    settings = facts.settings
+    if settings.store.backend == "cluster":
+        from decube.daemon.backends.cluster import open_cluster  # noqa: PLC0415 - only this backend
+
+        cluster = await open_cluster(directory.path, facts, resources)
+        resources.push_async_callback(listeners.drain)
+        return Backend(cluster, cluster)
+    if settings.store.backend == "etcd":
+        from decube.access.exposure import warning_about  # noqa: PLC0415 - only this backend
+
+        remote = await open_remote(settings)
+        resources.push_async_callback(remote.close)
+        resources.push_async_callback(listeners.drain)
+        return Backend(remote, remote, exposure=lambda: warning_about(remote))
+    from decube.daemon.backends.core_logs import CoreLogRelay  # noqa: PLC0415 - not on the etcd backend
+    from decube.daemon.health.checks import StoreHealth  # noqa: PLC0415
+
+    logs = CoreLogRelay(settings.logging.level)
+    resources.callback(logs.close)
+    if settings.store.backend == "tikv":
+        from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on etcd
+        from decube.daemon.backends.tikv import open_tikv  # noqa: PLC0415 - only this backend
+
+        tikv = await open_tikv(facts, listeners, resources)
+        resources.push_async_callback(listeners.drain)
+        return Backend(tikv, tikv, logs=logs, secrets=ServerSecrets(tikv, tikv.txn))
+    embedded = await open_embedded(settings, directory.path)
+    resources.push_async_callback(embedded.close)
+    facts.health = StoreHealth(embedded)
+    replication = None
+    if not replicates(settings):
+        _refuse_standby(embedded)
+    else:
+        replication = await _replicate(embedded, listeners, facts)
+        resources.push_async_callback(replication.store.close)
+    secrets = await _protect(embedded, directory.path)
+    resources.push_async_callback(listeners.drain)
+    listeners.drain_etcd(await listeners.open_etcd(embedded.serve_etcd))
+    return Backend(
+        store=replication.store if replication else embedded,
+        own=embedded,
+        statistics=embedded.statistics,
+        logs=logs,
+        restore=replication.restore if replication else embedded.restore,
+        write_anyway=partial(embedded.txn, beyond_quota=True),
+        troubles=embedded.troubles,
+        was_primary=replication is None and embedded.is_primary(),
+        start_leases=embedded.start_leases,
+        replication=replication,
+        secrets=secrets,
+        requires_users=lambda: embedded.server_proof() is not None,
+    )
+
+
+async def _protect(store: EmbeddedStore, data_directory: Path) -> ServerSecrets:
+    """Make sure that no client knows a secret of the servers, before one can connect."""
+    from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on other backends
+    from decube.access.state import KEPT_FILE  # noqa: PLC0415
+
+    if (data_directory / KEPT_FILE).exists():
+        from decube.access.restores import finish_restore  # noqa: PLC0415 - rarely needed
+
+        await finish_restore(store, data_directory)
+    secrets = ServerSecrets.of(store)
+    await secrets.renew()
+    return secrets
+
+
+def _refuse_standby(store: EmbeddedStore) -> None:
+    """Refuse to serve the store of a standby without that role: every write would fail."""
+    if store.statistics()["standby"]:
+        raise Invalid(
+            "the data directory belongs to a standby, which accepts no writes: start it with"
+            " replication.role standby, then `decube replication promote` makes it writable",
+            field="replication.role",
+        )
+
+
+async def _replicate(store: EmbeddedStore, listeners: Listeners, facts: NodeState) -> Membership:
+    replication = await listeners.open_peers(store)
+    await replication.find_role()
+    facts.leadership = facts.replication = replication
+    return replication

@@ -1,0 +1,165 @@
+"""The backend `cluster`: runs this machine's etcd member, and connects to the cluster.
+
+The server starts when the cluster has a leader. Until then its log says what it waits for. When it
+stops, its connections close first, then etcd.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from decube.daemon.backends.cluster_options import (
+    client_tls,
+    derive_certificates,
+    manager_options,
+    surroundings,
+)
+from decube.daemon.backends.local_member import find_local_member
+from decube.daemon.backends.stores import log_directories
+from decube.kit import logging
+from decube.kit.clock import SystemClock
+from decube.kit.errors import DecubeError
+from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.supervision import run_supervised
+from decube.parts.etcd_clusters.manager import Manager
+from decube.store.remote import Credentials, RemoteOptions, RemoteStore, TlsOptions
+from decube.store.types import KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from contextlib import AsyncExitStack
+    from pathlib import Path
+
+    from decube.config.settings import Settings
+    from decube.daemon.node_state import NodeState
+    from decube.kit.clock import Clock
+    from decube.parts.etcd_clusters.members.tls import ClientTls
+    from decube.store.protocol import Store
+
+_log = structlog.get_logger("decube.daemon")
+_INTERVAL_S: Final = 1.0
+_ANSWER_S_MAX: Final = 2.0
+_READ: Final = RangeRequest(range=KeyRange(b"/decube/leader"))
+_SYSTEM_CLOCK: Final = SystemClock()
+
+
+async def open_cluster(directory: Path, facts: NodeState, resources: AsyncExitStack) -> RemoteStore:
+    """Run the member until `resources` close, and return the store once it can be written.
+
+    Raises `StartFailure` if the data directory belongs to an embedded store.
+    """
+    settings = facts.settings
+    _refuse_embedded_data(settings, directory)
+    # The machines may wait for each other for a while, which must be visible.
+    wanted = settings.logging
+    logging.configure(level=wanted.level, form=wanted.format, output=wanted.output)
+    own = find_local_member(settings)
+    derived = await asyncio.to_thread(derive_certificates, settings, own, directory)
+    options = manager_options(settings, own, directory, derived)
+    tls = client_tls(settings, derived)
+    manager = await Manager.open(options, surroundings(settings, own, directory, tls))
+    resources.push_async_callback(manager.close)
+    group = await resources.enter_async_context(asyncio.TaskGroup())
+    tasks = [
+        group.create_task(run_supervised(task), name=f"cluster-{task.name}")
+        for task in manager.tasks()
+    ]
+    resources.callback(lambda: [task.cancel() for task in tasks])
+    _log.info("waits for the cluster", machine=own.name, machines=options.size)
+    await manager.wait_until_running()
+    store = RemoteStore(await _remote_options(settings, manager, tls))
+    resources.push_async_callback(store.close)
+    facts.etcd_address = options.member.client_url.removeprefix("http://")
+    facts.peer_address = str(own.peer)
+    health = ClusterHealth(store, manager)
+    facts.health = health
+    facts.cluster = manager.service
+    checking = group.create_task(health.run(), name="cluster-health")
+    resources.callback(checking.cancel)
+    return store
+
+
+async def _remote_options(
+    settings: Settings, manager: Manager, tls: ClientTls | None
+) -> RemoteOptions:
+    """Return all members as endpoints, this machine's first."""
+    own = manager.context.options.local_url
+    listed = await manager.context.members.members(own)
+    others = {url for member in listed.members for url in member.client_urls}
+    others.discard(manager.context.options.member.client_url)
+    named = settings.store
+    credentials = None
+    if named.username:
+        credentials = Credentials(username=named.username, password=named.password)
+    return RemoteOptions(
+        endpoints=(own, *sorted(others)),
+        tls=TlsOptions(ca_file=tls.ca_file, cert_file=tls.cert_file, key_file=tls.key_file)
+        if tls
+        else None,
+        credentials=credentials,
+        request_timeout_s=named.request_timeout.seconds,
+    )
+
+
+def _refuse_embedded_data(settings: Settings, directory: Path) -> None:
+    log, _ = log_directories(settings, directory)
+    if not log.is_dir() or not any(file.suffix == ".log" for file in log.iterdir()):
+        return
+    raise StartFailure(
+        f"the data directory {directory} has the data of an embedded store, which the backend "
+        "cluster does not read",
+        ExitCode.DATA_DIRECTORY_IN_USE,
+        hint="start with store.backend embedded and run `decube snapshots create`; start the "
+        "cluster with new data directories, then run `decube snapshots restore --from LOCATION "
+        f"--to-endpoint HOST:{settings.node.listen_address.port}`",
+    )
+
+
+class ClusterHealth:
+    """The last answer of the cluster."""
+
+    def __init__(self, store: Store, manager: Manager, clock: Clock = _SYSTEM_CLOCK) -> None:
+        self._store = store
+        self._manager = manager
+        self._clock = clock
+        self._stopped = ""
+        self._alarm = ""
+
+    def stopped(self) -> str:
+        """Return why the cluster does not answer, or ""."""
+        return self._stopped
+
+    def alarm(self) -> str:
+        """Return the name of the raised alarm, or ""."""
+        return self._alarm
+
+    async def run(self) -> None:
+        """Ask until cancelled."""
+        while True:
+            self._stopped = await self._problem()
+            self._alarm = await self._raised()
+            await self._clock.sleep(_INTERVAL_S)
+
+    async def _problem(self) -> str:
+        try:
+            async with asyncio.timeout(_ANSWER_S_MAX):
+                await self._store.range(_READ)
+        except TimeoutError:
+            return self._reason("the cluster has no majority that this server reaches")
+        except DecubeError as error:
+            return self._reason(error.message)
+        return ""
+
+    def _reason(self, otherwise: str) -> str:
+        """Return what the manager knows, because it names the machine and the cause."""
+        return self._manager.context.machines.card.reason or otherwise
+
+    async def _raised(self) -> str:
+        context = self._manager.context
+        try:
+            found = await context.members.alarms(context.options.local_url)
+        except DecubeError:
+            return self._alarm
+        return next((alarm.alarm for alarm in found.alarms if alarm.alarm == "NOSPACE"), "")

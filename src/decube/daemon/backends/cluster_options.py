@@ -1,0 +1,210 @@
+"""Translates the settings of `decube up` for the manager of this machine's etcd member."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.config.clusters import GOSSIP_PORT_DISTANCE, secures_members
+from decube.config.listener_tls import tls_of
+from decube.keyring.sources import configured_secrets
+from decube.kit.addresses import ALL_INTERFACES, Address
+from decube.kit.durations import Duration
+from decube.parts.etcd_clusters.backups.opening import open_backups
+from decube.parts.etcd_clusters.backups.settings import BackupSettings
+from decube.parts.etcd_clusters.certificates import derive_authority
+from decube.parts.etcd_clusters.discovery.discovery import open_discovery
+from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
+from decube.parts.etcd_clusters.gossip import GossipOptions
+from decube.parts.etcd_clusters.gossip_keys import key_of
+from decube.parts.etcd_clusters.manager import Surroundings
+from decube.parts.etcd_clusters.member_tls import MemberTls, tls_next_to
+from decube.parts.etcd_clusters.members.client import EtcdMembers, EtcdUser
+from decube.parts.etcd_clusters.members.gateway import Gateway
+from decube.parts.etcd_clusters.members.tls import ClientTls
+from decube.parts.etcd_clusters.options import AuthorityOptions, ManagerOptions
+from decube.parts.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
+
+if TYPE_CHECKING:
+    from decube.config.listener_tls import ListenerName
+    from decube.config.settings import Settings
+    from decube.daemon.backends.local_member import LocalMember
+
+# Below the data directory: etcd's data and the manager's files.
+DIRECTORY: Final = "cluster"
+# Below the location of the snapshots, which are of DeCube's objects in any store.
+BACKUPS: Final = "etcd"
+CERTIFICATES_DIRECTORY: Final = "cluster/certificates"
+_LOCAL: Final = ("localhost", "127.0.0.1")
+
+
+class ClusterTls(NamedTuple):
+    """The CA of a cluster, and the certificates of this machine."""
+
+    authority: AuthorityOptions
+    files: MemberTls
+
+
+def derive_certificates(
+    settings: Settings, own: LocalMember, data_directory: Path
+) -> ClusterTls | None:
+    """Write the CA of the cluster's secret. None if all servers are on one machine.
+
+    Blocks for the disk. Raises `Invalid` if the files cannot be written.
+    """
+    if not secures_members(settings):
+        return None
+    ca = derive_authority(
+        data_directory / CERTIFICATES_DIRECTORY, configured_secrets(settings.cluster)
+    )
+    node = settings.node
+    advertised = node.advertise_host or node.advertise_address.rpartition(":")[0].strip("[]")
+    hosts = (own.peer.host, advertised or node.listen_address.host, *_LOCAL)
+    return ClusterTls(
+        AuthorityOptions(
+            certificate=ca.certificate,
+            key=ca.key,
+            hosts=tuple(dict.fromkeys(host for host in hosts if host)),
+        ),
+        tls_next_to(ca.certificate),
+    )
+
+
+def manager_options(
+    settings: Settings, own: LocalMember, data_directory: Path, derived: ClusterTls | None
+) -> ManagerOptions:
+    """Return the options of the manager. `derived` are the certificates between the machines."""
+    has_tls = settings.security.tls_enabled or derived is not None
+    scheme = "https" if has_tls else "http"
+    listen = settings.node.listen_address
+    advertised = settings.node.advertise_address or str(
+        Address(settings.node.advertise_host or own.peer.host, listen.port)
+        if listen.is_any
+        else listen
+    )
+    directory = data_directory / DIRECTORY
+    etcd = settings.etcd
+    member = MemberOptions(
+        name=own.name,
+        directory=Path(etcd.data_dir).expanduser().absolute() if etcd.data_dir else directory,
+        wal_directory=Path(etcd.wal_dir).expanduser().absolute() if etcd.wal_dir else None,
+        listen_client_urls=(f"{scheme}://{_exact(listen)}",),
+        client_url=f"{scheme}://{advertised}",
+        listen_peer_url=f"{scheme}://{_listening(own.peer)}",
+        peer_url=f"{scheme}://{own.peer}",
+        client_tls=derived.files.server if derived else _tls(settings, "etcd"),
+        peer_tls=derived.files.peer if derived else _tls(settings, "peer"),
+        tuning=_tuning(settings),
+    )
+    return ManagerOptions(
+        directory=directory / "manager",
+        member=member,
+        local_url=member.client_url if has_tls else f"{scheme}://{_exact(listen.reachable)}",
+        size=len(settings.node.peer_addresses),
+        binary=Path(settings.cluster.etcd_binary) if settings.cluster.etcd_binary else None,
+        binaries=(settings.cluster.etcd_binaries,) if settings.cluster.etcd_binaries else (),
+        restore=settings.cluster.restore,
+        dead_after_s=settings.cluster.replace_after.seconds,
+        has_peers=len(settings.node.peer_addresses) > 1,
+        authority=derived.authority if derived else None,
+    )
+
+
+def surroundings(
+    settings: Settings, own: LocalMember, data_directory: Path, tls: ClientTls | None
+) -> Surroundings:
+    """Return what the manager works with. Raises `Invalid` for certificates and secrets."""
+    gossip = [_gossip_address(peer) for peer in settings.node.peer_addresses]
+    wanted = settings.snapshot
+    backups = BackupSettings(
+        interval=wanted.interval if wanted.enabled else Duration(0),
+        location=wanted.location,
+        retention_count=wanted.retention_count,
+        compression=wanted.compression,
+        recipients=wanted.encryption.recipients,
+        identity_file=wanted.encryption.identity_file,
+        metadata_credentials=wanted.metadata_credentials,
+    )
+    user = None
+    if settings.store.username:
+        user = EtcdUser(settings.store.username, settings.store.password)
+    return Surroundings(
+        gossip=GossipOptions(
+            listen=str(_listening(_gossip_address(own.peer))),
+            advertise=str(_gossip_address(own.peer)),
+            label="decube",
+            keys=tuple(map(key_of, configured_secrets(settings.cluster))),
+        ),
+        discovery=open_discovery(
+            DiscoverySettings(initial_peers=tuple(map(str, gossip))), own.peer.port
+        ),
+        members=EtcdMembers(Gateway(tls), user),
+        backups=open_backups(
+            backups,
+            data_directory / DIRECTORY / "manager",
+            None,
+            parent=BACKUPS if wanted.location else "",
+        ),
+        backup_settings=backups,
+    )
+
+
+def client_tls(settings: Settings, derived: ClusterTls | None) -> ClientTls | None:
+    """Return the certificates for connections to etcd: those of `store`, or the server's own."""
+    if derived is not None:
+        return derived.files.client
+    tls = tls_of(settings, "etcd")
+    if tls is None:
+        return None
+    store = settings.store
+    ca = store.ca_file or (str(tls.authorities.path) if tls.authorities else "")
+    return ClientTls(
+        Path(ca) if ca else None,
+        Path(store.cert_file) if store.cert_file else tls.certificate.path,
+        Path(store.key_file) if store.key_file else tls.private_key.path,
+    )
+
+
+def _tls(settings: Settings, name: ListenerName) -> TlsFiles | None:
+    tls = tls_of(settings, name)
+    if tls is None:
+        return None
+    return TlsFiles(
+        cert_file=tls.certificate.path,
+        key_file=tls.private_key.path,
+        ca_file=tls.authorities.path if tls.authorities else None,
+        client_auth=tls.client_auth == "require",
+    )
+
+
+def _tuning(settings: Settings) -> Tuning:
+    etcd = settings.etcd
+    return Tuning(
+        heartbeat_interval_ms=etcd.heartbeat_interval,
+        election_timeout_ms=etcd.election_timeout,
+        snapshot_count=etcd.snapshot_count,
+        max_snapshots=etcd.max_snapshots,
+        max_wals=etcd.max_wals,
+        quota_backend_bytes=etcd.quota_backend_bytes,
+        max_request_bytes=etcd.max_request_bytes,
+        max_txn_ops=etcd.max_txn_ops,
+        compaction_retention_s=etcd.auto_compaction_retention.seconds,
+        watch_progress_notify_interval_s=etcd.watch_progress_notify_interval.seconds,
+        log_level="info" if settings.logging.level == "debug" else "warn",
+    )
+
+
+def _gossip_address(peer: Address) -> Address:
+    return Address(peer.host, peer.port + GOSSIP_PORT_DISTANCE)
+
+
+def _listening(address: Address) -> Address:
+    """Return where to listen for an entry: its IP address, or all interfaces for a name."""
+    if address.is_ip:
+        return address
+    return Address("127.0.0.1" if address.is_loopback else ALL_INTERFACES, address.port)
+
+
+def _exact(address: Address) -> Address:
+    """Return an address that etcd can listen on, which takes no names but localhost."""
+    return Address("127.0.0.1", address.port) if address.host == "localhost" else address

@@ -1,0 +1,164 @@
+"""Opens the configured store, and turns failures into errors of the start."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from decube.config.settings import Settings
+from decube.daemon.data_directory import (
+    directory_failure,
+    disk_full_failure,
+    in_use_failure,
+    not_writable_failure,
+)
+from decube.kit.errors import DecubeError, Denied, Exhausted, NotFound, Unavailable, Unimplemented
+from decube.kit.exit_codes import ExitCode, StartFailure
+
+if TYPE_CHECKING:
+    from decube.store.embedded import EmbeddedOptions, EmbeddedStore
+    from decube.store.remote import RemoteStore
+
+
+def log_directories(settings: Settings, data_directory: Path) -> tuple[Path, Path]:
+    """Return the directories of the log and of the checkpoints."""
+    checkpoints = Path(settings.etcd.data_dir or data_directory / "etcd").expanduser()
+    log = Path(settings.etcd.wal_dir or checkpoints / "wal").expanduser()
+    return log.absolute(), checkpoints.absolute()
+
+
+def find_log_directory(directory: Path) -> Path:
+    """Return the directory of a store's log. `directory` is that one, or the data directory.
+
+    Raises `NotFound` if there is no log.
+    """
+    directory = directory.expanduser().absolute()
+    below, _ = log_directories(Settings(), directory)
+    for place in (below, directory):
+        try:
+            if any(file.suffix == ".log" for file in place.iterdir()):
+                return place
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        except PermissionError as error:
+            raise Denied(f"cannot read {place}: run this command as its owner") from error
+    raise NotFound(
+        f"there is no log of a store in {directory}, nor in {below}",
+        hint="give the data directory of a server, or the directory of its log",
+    )
+
+
+def embedded_options(settings: Settings, data_directory: Path) -> EmbeddedOptions:
+    """Return the options of the embedded store."""
+    from decube.store.embedded import EmbeddedOptions  # noqa: PLC0415 - not on the etcd backend
+
+    log, checkpoints = log_directories(settings, data_directory)
+    on_disk = settings.store.engine != "memory"
+    return EmbeddedOptions(
+        log_dir=log if on_disk else None,
+        checkpoint_dir=checkpoints if on_disk else None,
+        values_on_disk=settings.store.engine == "disk",
+        quota_bytes=settings.etcd.quota_backend_bytes or None,
+        checkpoint_entries_min=settings.etcd.snapshot_count,
+        checkpoints_kept=settings.etcd.max_snapshots,
+        covered_segments_max=settings.etcd.max_wals or None,
+        log_retention_s=settings.store.log_retention.seconds,
+        log_retention_bytes=settings.store.log_retention_bytes,
+        txn_operations_max=settings.etcd.max_txn_ops,
+        request_bytes_max=settings.etcd.max_request_bytes,
+    )
+
+
+async def open_embedded(settings: Settings, data_directory: Path) -> EmbeddedStore:
+    """Open the engine in this process. Raises `StartFailure`, or `Corrupt`."""
+    from decube.store.embedded import EmbeddedStore  # noqa: PLC0415 - not on the etcd backend
+
+    # Leases wait until the ports are open.
+    options = msgspec.structs.replace(embedded_options(settings, data_directory), leases_wait=True)
+    for directory in (options.checkpoint_dir, options.log_dir):
+        if directory is not None:
+            _make(directory)
+    try:
+        return await EmbeddedStore.open(options)
+    except DecubeError as error:
+        raise _start_failure(error, options.log_dir or data_directory) from error
+
+
+async def open_remote(settings: Settings) -> RemoteStore:
+    """Connect to the endpoints within `store.connect_timeout`. Raises `StartFailure`."""
+    from decube.store.remote import (  # noqa: PLC0415 - grpc
+        Credentials,
+        RemoteOptions,
+        RemoteStore,
+        TlsOptions,
+    )
+
+    named = settings.store
+    tls = None
+    if named.ca_file or named.cert_file:
+        tls = TlsOptions(
+            ca_file=Path(named.ca_file) if named.ca_file else None,
+            cert_file=Path(named.cert_file) if named.cert_file else None,
+            key_file=Path(named.key_file) if named.key_file else None,
+        )
+    credentials = None
+    if named.username:
+        credentials = Credentials(username=named.username, password=named.password)
+    store = RemoteStore(
+        RemoteOptions(
+            endpoints=named.endpoints,
+            tls=tls,
+            credentials=credentials,
+            request_timeout_s=named.request_timeout.seconds,
+        )
+    )
+    reason = "no answer"
+    try:
+        async with asyncio.timeout(named.connect_timeout.seconds):
+            while True:
+                try:
+                    await store.status()
+                except Unavailable as error:
+                    reason = error.message
+                else:
+                    return store
+    except TimeoutError:
+        await store.close()
+        raise StartFailure(
+            f"the etcd endpoints {', '.join(named.endpoints)} cannot be reached within "
+            f"{named.connect_timeout.short}: {reason}",
+            ExitCode.STORE_UNREACHABLE,
+            hint="check that etcd runs there and that store.endpoints is correct; after a network "
+            "failure, start again",
+        ) from None
+    except BaseException:
+        await store.close()
+        raise
+
+
+def _make(directory: Path) -> None:
+    try:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise directory_failure(directory, error) from error
+
+
+def _start_failure(error: DecubeError, directory: Path) -> DecubeError:
+    """Return the error of the start for an error of the engine."""
+    reason = error.details.get("reason")
+    if isinstance(error, Unavailable) and reason == "locked":
+        return in_use_failure(directory, error.details.get("pid", "unknown"))
+    if isinstance(error, Denied) and reason == "not_permitted":
+        return not_writable_failure(f"{directory}: {error.message}")
+    if isinstance(error, Exhausted) and reason == "no_room":
+        return disk_full_failure(f"{directory}: {error.message}")
+    if isinstance(error, Unimplemented) and reason == "newer_format":
+        return StartFailure(
+            f"the data was written by a newer version: {error.message}",
+            ExitCode.NEWER_FORMAT,
+            hint="install that version again; docs/howto/upgrade.md describes the way back",
+        )
+    return error

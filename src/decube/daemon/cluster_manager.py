@@ -1,0 +1,68 @@
+"""`decube cluster run`: runs the manager of one machine of an etcd cluster.
+
+It is a small process: neither the store, nor the APIs of DeCube, nor gRPC are imported.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import structlog
+
+from decube.daemon.data_directory import DataDirectory
+from decube.daemon.process import notify, ping_watchdog, run_until_signal, watchdog_interval_s
+from decube.kit import logging
+from decube.kit.memory import return_large_blocks
+from decube.kit.supervision import run_supervised
+from decube.kit.version import product_version
+from decube.parts.etcd_clusters.configuration.translation import keys_without_effect, translate
+from decube.parts.etcd_clusters.manager import Manager
+from decube.serving.part import Task
+
+if TYPE_CHECKING:
+    from decube.parts.etcd_clusters.configuration.file import ClusterFile
+    from decube.parts.etcd_clusters.configuration.translation import Translated
+
+_log = structlog.get_logger("decube.cluster")
+
+
+def run_manager(file: ClusterFile, *, log_level: str) -> int:
+    """Run a manager until a signal. Raises `DecubeError` if it cannot start or go on."""
+    return_large_blocks()
+    logging.configure(level=log_level, form="auto", output="stderr")
+    if keys := keys_without_effect(file):
+        _log.warning("keys of the file have no effect: remove them", keys=", ".join(keys))
+    translated = translate(file)
+    with DataDirectory(translated.options.directory), asyncio.Runner() as runner:
+        runner.run(run_until_signal(lambda ready, stop: _run(translated, ready, stop)))
+    return 0
+
+
+async def _run(translated: Translated, ready: asyncio.Event, stop: asyncio.Event) -> None:
+    options, surroundings = translated
+    if not surroundings.gossip.keys:
+        _log.warning(
+            "gossip is plain text: other machines in this network can read and forge it",
+            remedy="set gossip.keys to the same secret on all machines",
+        )
+    manager = await Manager.open(options, surroundings)
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [*manager.tasks()]
+            if interval_s := watchdog_interval_s():
+                tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))
+            running = [group.create_task(run_supervised(task), name=task.name) for task in tasks]
+            _log.info(
+                "the manager runs",
+                name=options.member.name,
+                version=product_version(),
+                gossip=surroundings.gossip.advertise,
+            )
+            notify("READY=1")
+            ready.set()
+            await stop.wait()
+            for task in running:
+                task.cancel()
+    finally:
+        await manager.close()

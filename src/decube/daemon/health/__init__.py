@@ -1,0 +1,1 @@
+"""Health checks: their rules, and the Unix socket that `decube health` queries."""

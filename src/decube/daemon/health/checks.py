@@ -1,0 +1,63 @@
+"""The health of the server's own store.
+
+There are two problems, with different remedies:
+
+* The store refuses writes after an IO error. Only a restart helps, and the server exits for it.
+* The alarm NOSPACE is raised. Writes are refused until an operator frees space and disarms it. A
+  restart does not help, and interrupts the reads and deletes that still work. Checks that restart
+  a server exclude this alarm.
+
+The lag of a standby does not count, nor its connection to the primary. Alarms are replicated, so a
+standby reports the alarm of its primary, as members of an etcd cluster do.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.kit.errors import DecubeError, Invalid
+from decube.model.names import shown
+from decube.serving.node_info import ALARMS
+
+if TYPE_CHECKING:
+    from decube.serving.node_info import NodeInfoSource
+    from decube.store.embedded import EmbeddedStore
+
+
+def unhealthy_reason(server: NodeInfoSource, excluded: str) -> str:
+    """Return why the server is unhealthy, ignoring the alarm `excluded`, or "".
+
+    Raises `Invalid` for an unknown alarm.
+    """
+    if excluded not in ("", *ALARMS):
+        raise Invalid(
+            f"exclude {shown(excluded)} is not an alarm: known is {', '.join(ALARMS)}",
+            field="exclude",
+        )
+    if stopped := server.stopped():
+        return stopped
+    alarm = server.alarm()
+    return f"ALARM {alarm}" if alarm and alarm != excluded else ""
+
+
+class StoreHealth:
+    """Reads the state of the store in this process. It is cheap and never blocks."""
+
+    def __init__(self, store: EmbeddedStore) -> None:
+        self._store = store
+
+    def stopped(self) -> str:
+        """Return why the store refuses writes until it is opened again, or ""."""
+        try:
+            latched, _ = self._store.troubles()
+        except DecubeError as error:
+            return error.message
+        return latched or ""
+
+    def alarm(self) -> str:
+        """Return the name of the raised alarm, or ""."""
+        try:
+            # etcd's other alarm, CORRUPT, needs members whose data differs.
+            return "NOSPACE" if self._store.statistics()["alarms"] else ""
+        except DecubeError:
+            return ""

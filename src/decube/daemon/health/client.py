@@ -1,0 +1,40 @@
+"""Asks the server on a data directory for its health. Imports little, because checks run often."""
+
+from __future__ import annotations
+
+import socket
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import Unavailable, system_reason
+from decube.kit.unix_sockets import short_address
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+SOCKET_FILE: Final = "health.sock"
+TIMEOUT_S: Final = 5.0
+_ANSWER_BYTES_MAX: Final = 4096
+
+
+def query_health(directory: Path, excluded: str) -> str:
+    """Return the problem of the server on a data directory, or "". Raises `Unavailable`."""
+    try:
+        with (
+            socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as client,
+            short_address(directory / SOCKET_FILE) as address,
+        ):
+            client.settimeout(TIMEOUT_S)
+            client.connect(address)
+            client.sendall(f"{excluded}\n".encode())
+            with client.makefile(encoding="utf-8") as answer:
+                line = answer.readline(_ANSWER_BYTES_MAX)
+    except TimeoutError as error:
+        raise Unavailable(f"the server on {directory} does not answer") from error
+    except OSError as error:
+        raise Unavailable(
+            f"no server is ready on {directory}: {system_reason(error)}",
+            hint="--data-dir selects another data directory",
+        ) from error
+    if not line:
+        raise Unavailable(f"the server on {directory} does not answer")
+    return line.strip()

@@ -1,0 +1,68 @@
+"""Health checks on the same machine, through a socket in the data directory.
+
+`decube health` works with every backend, with TLS and client certificates, and without REST. Only
+the owner of the data directory can connect.
+
+The client sends one line, the alarm to exclude, and receives one line, the problem. An empty line
+means a healthy server.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING
+
+import structlog
+
+from decube.daemon.health.checks import unhealthy_reason
+from decube.daemon.health.client import SOCKET_FILE, TIMEOUT_S
+from decube.kit.errors import DecubeError, system_reason
+from decube.kit.unix_sockets import KEEP_FILE, private_socket
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.serving.node_info import NodeInfoSource
+
+_log = structlog.get_logger("decube.daemon")
+
+
+class HealthSocket:
+    """Answers health checks until it is cancelled."""
+
+    def __init__(self, directory: Path, server: NodeInfoSource) -> None:
+        self._directory = directory
+        self._server = server
+
+    async def run(self) -> None:
+        """Serve. Without a socket, for example on a FAT volume, only health checks fail."""
+        path = self._directory / SOCKET_FILE
+        try:
+            listener = private_socket(path)
+        except OSError as error:
+            _log.warning(
+                "`decube health` does not work", path=str(path), reason=system_reason(error)
+            )
+            return
+        try:
+            async with await asyncio.start_unix_server(
+                self._answer, sock=listener, **KEEP_FILE
+            ) as server:
+                await server.serve_forever()
+        finally:
+            path.unlink(missing_ok=True)
+
+    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(OSError, ValueError, TimeoutError):
+            async with asyncio.timeout(TIMEOUT_S):
+                excluded = (await reader.readline()).decode().strip()
+                try:
+                    problem = unhealthy_reason(self._server, excluded)
+                    # A check with an excluded alarm restarts the server, which repairs nothing.
+                    problem = problem or ("" if excluded else self._server.degraded())
+                except DecubeError as error:
+                    problem = error.message
+                writer.write(f"{' '.join(problem.split())}\n".encode())
+                await writer.drain()
+        writer.close()

@@ -1,0 +1,155 @@
+"""Facts about this server. They are set while its listeners open, and read by requests."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from decube.kit.addresses import Address
+from decube.kit.own_address import default_route_host
+from decube.kit.version import product_version
+from decube.model.replication import NOT_REPLICATED
+from decube.serving.node_info import NodeInfo
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.config.listener_tls import ListenerName
+    from decube.config.settings import Settings
+    from decube.model.replication import ReplicationState
+    from decube.parts.etcd_clusters.service import ClusterService
+
+
+class LeadershipSource(Protocol):
+    """A source of the current leader."""
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this server is the leader now."""
+        ...
+
+    @property
+    def leader_address(self) -> str:
+        """The leader's REST address, "" without a leader."""
+        ...
+
+
+class SoleLeader:
+    """An embedded store, whose only server is its leader."""
+
+    is_leader = True
+
+    def __init__(self, facts: NodeState) -> None:
+        self._facts = facts
+
+    @property
+    def leader_address(self) -> str:
+        """This server's REST address."""
+        return self._facts.rest_address
+
+
+class NoLeaderYet:
+    """A shared store, before this server takes part in the election."""
+
+    is_leader = False
+    leader_address = ""
+
+
+class ReplicationSource(Protocol):
+    """A source of the server's role in replication."""
+
+    def look(self) -> ReplicationState:
+        """Return the current state without reading files."""
+        ...
+
+
+class HealthSource(Protocol):
+    """A source of the health of the server's own store."""
+
+    def stopped(self) -> str:
+        """Return the reason why it accepts no writes, "" while it does."""
+        ...
+
+    def alarm(self) -> str:
+        """Return the name of the alarm that is raised, "" for none."""
+        ...
+
+
+class NodeState:
+    """The `NodeInfoSource` of the APIs."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        optional = {"jobs": settings.jobs.enabled, "kubernetes": settings.orchestrator.enabled}
+        self._apis = tuple(name for name, is_on in optional.items() if is_on)
+        shared = settings.store.backend != "embedded"
+        self.leadership: LeadershipSource = NoLeaderYet() if shared else SoleLeader(self)
+        self.replication: ReplicationSource | None = None
+        # None on the backend `etcd` without the orchestrator: its endpoints report their health.
+        self.health: HealthSource | None = None
+        # Each returns what is wrong with a part that continues to work, or "".
+        self.part_problems: list[Callable[[], str]] = []
+        # The etcd cluster of the backend `cluster`.
+        self.cluster: ClusterService | None = None
+        # Returns why the cluster secret does not fit the store, or "".
+        self.keyring_problem: Callable[[], str] = str
+        self.peer_address = ""
+        self.rest_address = ""
+        self.grpc_address = ""
+        # With the backend `etcd`, its endpoints.
+        self.etcd_address = ",".join(settings.store.endpoints)
+
+    def advertise(self, name: ListenerName, bound: Address) -> str:
+        """Return the address by which others reach a listener, with https:// if it has TLS."""
+        settings = self.settings
+        mapped = {
+            "etcd": settings.node.advertise_address,
+            "rest": settings.api.rest.advertise_address,
+            "grpc": settings.api.grpc.advertise_address,
+            "peer": settings.replication.advertise_address,
+        }.get(name)
+        address = mapped or str(advertised_address(bound, settings.node.advertise_host))
+        return f"https://{address}" if settings.security.tls_enabled else address
+
+    def node_info(self) -> NodeInfo:
+        """Return the current facts."""
+        state = self.replication.look() if self.replication is not None else NOT_REPLICATED
+        return NodeInfo(
+            node_id=self.settings.node.id,
+            version=product_version(),
+            is_leader=self.leadership.is_leader,
+            leader_addr=self.leadership.leader_address,
+            address=self.rest_address,
+            etcd_address=self.etcd_address,
+            grpc_address=self.grpc_address,
+            peer_address=self.peer_address,
+            role=state.role,
+            term=state.term,
+            lag_seconds=state.lag_seconds,
+            has_copy=state.has_copy,
+            conflict=state.conflict,
+            apis=self._apis,
+        )
+
+    def stopped(self) -> str:
+        """Return the reason why the store accepts no writes or cannot be decrypted, or ""."""
+        return (self.health.stopped() if self.health is not None else "") or self.keyring_problem()
+
+    def alarm(self) -> str:
+        """Return the name of the alarm that is raised, "" for none."""
+        return self.health.alarm() if self.health is not None else ""
+
+    def degraded(self) -> str:
+        """Return what an administrator must repair although the server works, or ""."""
+        return "; ".join(filter(None, (problem() for problem in self.part_problems)))
+
+
+def with_scheme(address: str) -> str:
+    """Return an address with a scheme."""
+    return address if "://" in address else f"http://{address}"
+
+
+def advertised_address(bound: Address, advertise_host: str) -> Address:
+    """Return the address at which other machines reach a bound address."""
+    if advertise_host:
+        return Address(advertise_host, bound.port)
+    return Address(default_route_host(), bound.port) if bound.is_any else bound

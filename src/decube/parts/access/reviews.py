@@ -1,0 +1,83 @@
+"""Answers who may do what."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+from decube.access.permissions import Attributes, Permission
+from decube.access.users import ADMINISTRATORS, ANONYMOUS, User, groups_of_user
+from decube.kit.errors import Denied
+from decube.model.timestamps import rfc3339
+from decube.parts.access.types import Allowed, Decision, Identity
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.access.authorization.rules import Rule
+    from decube.access.control import AccessControl
+
+EVERYBODY: Final = User(name=ANONYMOUS.name, groups=(ADMINISTRATORS,), method="anonymous")
+"""An anonymous client of an open server."""
+_OF_OTHERS: Final = Attributes(Permission("create", "subjectaccessreviews", "authorization.k8s.io"))
+
+
+def acting_user(control: AccessControl, user: User) -> User:
+    """Return the user whose roles limit what an admitted request may grant and ask."""
+    return EVERYBODY if user is ANONYMOUS and not control.is_on else user
+
+
+class AccessReviews:
+    """Questions about permissions. While access control is off, about those that it will have."""
+
+    def __init__(self, control: AccessControl) -> None:
+        self._control = control
+
+    def identity(self, user: User) -> Identity:
+        """Describe the user of a request."""
+        ends = datetime.fromtimestamp(user.expires_at_s, UTC) if user.expires_at_s else None
+        return Identity(
+            is_on=self._control.is_on,
+            user=user.name,
+            groups=user.groups,
+            method=user.method,
+            credential=user.credential,
+            expires_at=rfc3339(ends) if ends else "",
+        )
+
+    def subject(self, asking: User, name: str, groups: tuple[str, ...]) -> User:
+        """Return the user about whom somebody asks. Raises `Denied` for others than oneself."""
+        asking = acting_user(self._control, asking)
+        if not name and not groups:
+            return asking
+        self._control.check_always(asking, _OF_OTHERS)
+        return User(name=name or ANONYMOUS.name, groups=groups_of_user(groups), method="token")
+
+    async def can(self, user: User, wanted: Attributes) -> Decision:
+        """Return whether a user may do something."""
+        async with self._control.authorization() as authorizer:
+            try:
+                authorizer.check(user, wanted)
+            except Denied as error:
+                role = str(error.details.get("role", ""))
+                return Decision(allowed=False, reason=error.message, role=role)
+        return Decision(allowed=True)
+
+    async def rules(self, user: User, namespace: str) -> Sequence[Rule]:
+        """Return all that a user may do in a namespace, or with "" everywhere."""
+        async with self._control.authorization() as authorizer:
+            return authorizer.rules_of(user, namespace)
+
+    async def who_can(self, wanted: Attributes) -> list[Allowed]:
+        """Return all users and groups that may do something."""
+        async with self._control.authorization() as authorizer:
+            return [
+                Allowed(
+                    kind=grant.subject.kind,
+                    name=grant.subject.name,
+                    namespace=grant.namespace,
+                    binding=grant.binding,
+                    role=grant.role.name if grant.role else "",
+                )
+                for grant in authorizer.who_can(wanted)
+            ]

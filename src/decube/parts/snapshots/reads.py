@@ -1,0 +1,314 @@
+"""The operations that read whole snapshots: verify, restore in place, and download.
+
+Each loads the location and a processor, so only `READERS_MAX` run at the same time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+from collections import Counter
+from contextlib import aclosing, asynccontextmanager, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+
+import msgspec
+import structlog
+
+from decube.archives.encryption import DecryptionKeys
+from decube.keyring.keys import SecretMissing
+from decube.kit.errors import Corrupt, Damaged, DecubeError, Denied, Exhausted, Invalid, NotFound
+from decube.parts.snapshots.activity import Activity
+from decube.parts.snapshots.dependencies import PreparedRestore
+from decube.parts.snapshots.reader import SnapshotReader
+from decube.parts.snapshots.tar_archive import pack
+from decube.parts.snapshots.types import SnapshotVerification
+from decube.store.types import CancelledTooLate
+
+if TYPE_CHECKING:
+    from collections.abc import (
+        AsyncGenerator,
+        AsyncIterator,
+        Awaitable,
+        Callable,
+        Iterator,
+        Sequence,
+    )
+
+    from decube.model.recovery import Consequence
+    from decube.parts.snapshots.activity import Activities, Phase
+    from decube.parts.snapshots.dependencies import Restore, SnapshotDependencies
+    from decube.parts.snapshots.manifest import Manifest
+    from decube.store.types import Revision
+
+T = TypeVar("T")
+READERS_MAX: Final = 4
+_OF_THE_SNAPSHOT: Final = (Damaged.code, NotFound.code)
+
+_log = structlog.get_logger("decube.snapshots")
+
+
+class SnapshotReads:
+    """Reads snapshots for one service. Each operation reads `identity_file` again."""
+
+    def __init__(
+        self, dependencies: SnapshotDependencies, activities: Activities, identity_file: str
+    ) -> None:
+        self._index = dependencies.index
+        self._restore = dependencies.restore
+        self._keys = dependencies.keys
+        self._recovery = dependencies.recovery
+        self._source = dependencies.source
+        self._metrics = dependencies.metrics
+        self._clock = dependencies.clock
+        self._activities = activities
+        self._identity_file = identity_file
+        self._readers = 0
+        self._packing: Counter[str] = Counter()
+
+    def is_packing(self, snapshot_id: str) -> bool:
+        """Return whether a snapshot is being downloaded, so that its chunks must stay."""
+        return self._packing[snapshot_id] > 0
+
+    async def verify(self, manifest: Manifest) -> SnapshotVerification:
+        """Check every hash, and that this server has the secret. Raises `Exhausted`."""
+        async with self._reading(manifest) as reader:
+            with self._checking(manifest) as activity:
+                verified = await verify(manifest, reader, activity.advance)
+                if verified.wrong is not None:
+                    activity.fail(verified.wrong)
+                else:
+                    self._activities.read_whole(manifest.id)
+            if verified.wrong is not None or self._keys is None:
+                return verified.result
+            try:
+                await self._keys.check(manifest.id, manifest.keyring, reader.content)
+            except SecretMissing as error:
+                return msgspec.structs.replace(verified.result, secret_error=error.message)
+            except Denied:
+                pass  # without the snapshot's own key, as `image_checked` says
+            other = self._keys.earlier_secret(manifest.keyring) or msgspec.UNSET
+            return msgspec.structs.replace(verified.result, other_secret_id=other)
+
+    def _restorer(self) -> Restore:
+        if self._restore is None:
+            raise Invalid(
+                "a snapshot cannot be restored in place on the backend etcd: other programs may "
+                "use that store",
+                reason="backend",
+                hint="`decube snapshots restore --to-endpoint URL` fills an empty etcd",
+            )
+        return self._restore
+
+    async def preview(self, manifest: Manifest, *, check_hashes: bool) -> Sequence[Consequence]:
+        """Return what a restore would do; see `Snapshots.preview`."""
+        self._restorer()
+        async with self._reading(manifest) as reader:
+            dump = partial(reader.content, check_hashes=check_hashes)
+            if self._keys is not None:
+                await self._keys.check(manifest.id, manifest.keyring, dump)
+            if self._recovery is None:
+                return ()
+            async with aclosing(dump()) as pieces:
+                return await _unless_damaged(manifest, self._recovery.preview(pieces))
+
+    async def restore(
+        self,
+        manifest: Manifest,
+        *,
+        check_hashes: bool,
+        report: Callable[[Sequence[Consequence]], None],
+    ) -> Revision:
+        """Put a snapshot back in place; see `Snapshots.restore`."""
+        restore = self._restorer()
+        self._activities.refuse_while("restoring")
+        activity = self._begin(manifest, "restoring")
+        try:
+            with activity:
+                async with self._reading(manifest) as reader:
+                    dump = partial(reader.content, check_hashes=check_hashes)
+                    prepared = await self._prepare(manifest, dump)
+                    if (keys := self._keys) is not None:
+                        keys.expect(await keys.check(manifest.id, manifest.keyring, dump))
+                    async with reader.pieces(
+                        check_hashes=check_hashes,
+                        on_progress=activity.advance,
+                        rewrite=prepared.rewrite,
+                    ) as pieces:
+                        revision = await _unless_damaged(manifest, prepared.around(restore)(pieces))
+                    report(prepared.consequences)
+        except CancelledTooLate as late:
+            self._record_restore(activity, manifest, late.result, checked=check_hashes)
+            raise
+        except BaseException:
+            self._metrics.restored("failed")
+            _log.warning("a snapshot was not restored", id=manifest.id, error=activity.error)
+            raise
+        self._record_restore(activity, manifest, revision, checked=check_hashes)
+        return revision
+
+    async def _prepare(
+        self, manifest: Manifest, dump: Callable[[], AsyncGenerator[bytes, None]]
+    ) -> PreparedRestore:
+        if self._recovery is None:
+            return PreparedRestore()
+        is_own = manifest.cluster_id == f"{(await self._source.status()).cluster_id:016x}"
+        async with aclosing(dump()) as pieces:
+            return await _unless_damaged(manifest, self._recovery.prepare(pieces, is_own=is_own))
+
+    def _record_restore(
+        self, activity: Activity, manifest: Manifest, revision: object, *, checked: bool
+    ) -> None:
+        self._metrics.restored("completed")
+        if checked:
+            self._activities.read_whole(manifest.id)
+        else:
+            self._activities.read_unchecked(activity)
+        _log.warning(
+            "a snapshot was restored in place",
+            id=manifest.id,
+            snapshot_revision=manifest.etcd_revision,
+            revision=revision,
+        )
+
+    async def packed(self, manifest: Manifest) -> AsyncGenerator[bytes, None]:
+        """Make an archive. Raises `Exhausted` before the first piece, `Damaged`, and `NotFound`."""
+        async with (
+            self._reading(manifest) as reader,
+            self._kept(manifest.id),
+            aclosing(pack(manifest, reader)) as archive,
+        ):
+            try:
+                async for piece in archive:
+                    yield piece
+            except DecubeError as failed:
+                error = await self._or_gone(manifest.id, failed)
+                _log.warning("a snapshot was not packed", id=manifest.id, error=error.message)
+                # A response that has begun can only break off. The status has the reason.
+                with self._checking(manifest):
+                    raise error from failed
+            self._activities.read_whole(manifest.id)
+
+    @contextmanager
+    def _checking(self, manifest: Manifest) -> Iterator[Activity]:
+        """Record an activity, but no failure that says nothing about the snapshot itself."""
+        activity = self._begin(manifest, "verifying")
+        try:
+            with activity:
+                yield activity
+        finally:
+            if activity.outcome == "failed" and activity.error_code not in _OF_THE_SNAPSHOT:
+                self._activities.drop(activity)
+
+    @asynccontextmanager
+    async def _kept(self, snapshot_id: str) -> AsyncIterator[None]:
+        """Prevent this server from deleting a snapshot that is being downloaded."""
+        self._packing[snapshot_id] += 1
+        try:
+            yield
+        finally:
+            self._packing[snapshot_id] -= 1
+            self._packing += Counter()  # removes counts of 0
+
+    async def _or_gone(self, snapshot_id: str, error: DecubeError) -> DecubeError:
+        """Return `NotFound` instead of damage if another server has deleted the snapshot."""
+        if isinstance(error, Damaged):
+            with contextlib.suppress(DecubeError):
+                if not await self._index.has(snapshot_id):
+                    return NotFound(f"snapshot {snapshot_id} was deleted")
+        return error
+
+    def _begin(self, manifest: Manifest, phase: Phase) -> Activity:
+        return self._activities.add(
+            Activity(
+                id=manifest.id,
+                phase=phase,
+                clock=self._clock,
+                bytes_total=manifest.size_bytes,
+                chunks_total=len(manifest.chunks),
+            )
+        )
+
+    @asynccontextmanager
+    async def _reading(self, manifest: Manifest) -> AsyncIterator[SnapshotReader]:
+        if self._readers >= READERS_MAX:
+            raise Exhausted(f"{READERS_MAX} snapshots are already being read: try again later")
+        self._readers += 1
+        try:
+            keys = None
+            if manifest.encryption != "none" and self._identity_file:
+                keys = await asyncio.to_thread(DecryptionKeys.load, Path(self._identity_file))
+            yield SnapshotReader(self._index, manifest, keys=keys)
+        finally:
+            self._readers -= 1
+
+
+class Verified(NamedTuple):
+    """The result, and its first error. Damage comes before a missing key."""
+
+    result: SnapshotVerification
+    wrong: Damaged | Denied | None
+
+
+def damaged_manifest_result(snapshot_id: str, error: Damaged) -> SnapshotVerification:
+    """Return the result for a damaged manifest, without which nothing else can be checked."""
+    return SnapshotVerification(
+        id=snapshot_id,
+        valid=False,
+        chunks_checked=0,
+        bytes_checked=0,
+        image_checked=False,
+        errors=[error.message],
+    )
+
+
+async def verify(
+    manifest: Manifest, reader: SnapshotReader, on_progress: Callable[[int, int], None]
+) -> Verified:
+    """Check every chunk, and then the whole dump if all chunks are valid and can be decrypted."""
+    errors: list[Damaged | Denied] = []
+    whole = hashlib.sha256()
+    checked_bytes = plain_bytes = 0
+    for number, entry in enumerate(manifest.chunks, start=1):
+        try:
+            if reader.can_decode:
+                async with aclosing(reader.plain(entry, check_hash=True)) as plain:
+                    async for piece in plain:
+                        whole.update(piece)
+            else:
+                await reader.check_stored(entry)
+        except (Damaged, Denied) as error:
+            errors.append(error)
+        checked_bytes += entry.stored_bytes
+        plain_bytes += entry.plain_bytes
+        on_progress(plain_bytes, number)
+    # Without all chunks there is no whole dump.
+    image_checked = reader.can_decode and not errors
+    if image_checked and whole.hexdigest() != manifest.checksum:
+        errors.append(
+            Damaged(
+                f"the SHA-256 of the dump of snapshot {manifest.id} differs from the manifest's"
+            )
+        )
+    result = SnapshotVerification(
+        id=manifest.id,
+        valid=not errors,
+        chunks_checked=len(manifest.chunks),
+        bytes_checked=checked_bytes,
+        image_checked=image_checked,
+        errors=[error.message for error in errors],
+    )
+    damage = [error for error in errors if isinstance(error, Damaged)]
+    return Verified(result, next(iter(damage or errors), None))
+
+
+async def _unless_damaged(manifest: Manifest, decoding: Awaitable[T]) -> T:
+    """Await a call that decodes a dump, which also finds damage that hashes do not."""
+    try:
+        return await decoding
+    except Damaged:
+        raise
+    except Corrupt as error:
+        raise Damaged(f"snapshot {manifest.id} is damaged: {error.message}") from error

@@ -1,0 +1,137 @@
+"""Creates one snapshot: writes a dump of the store as chunks, and then the manifest."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from decube.archives.chunk_entry import ChunkEntry, chunk_name
+from decube.archives.writing import CHUNKS_IN_FLIGHT, Written, first_of, write_chunks
+from decube.parts.snapshots.manifest import Manifest
+from decube.store.dump_files import DumpForFiles
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from decube.archives.chunks import ChunkForm
+    from decube.archives.location.protocol import LocalFiles
+    from decube.keyring.snapshots import SnapshotKeys
+    from decube.parts.snapshots.activity import Activity
+    from decube.parts.snapshots.dependencies import DumpSource
+    from decube.parts.snapshots.locations import SnapshotIndex
+    from decube.store.protocol import StoreDump
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotWriter:
+    """The store, the location and the form of the snapshots to create."""
+
+    source: DumpSource
+    index: SnapshotIndex
+    form: ChunkForm
+    tool_version: str
+    keys: SnapshotKeys | None = None
+
+    async def run(self, activity: Activity) -> Manifest:
+        """Create a snapshot. After an error or a cancel, its chunks are removed if possible."""
+        status = await self.source.status()
+        activity.bytes_total = status.db_size_in_use_bytes
+        activity.chunks_total = -(-activity.bytes_total // self.form.plain_bytes_max)
+        folder = self.index.folder(activity.id)
+        try:
+            async with self.source.dump() as dump:
+                keyring = await self.keys.ids_at(dump.revision) if self.keys else None
+                written = await self._write(dump, folder, activity.advance)
+                revision = dump.revision
+            manifest = Manifest(
+                tool_version=self.tool_version,
+                id=activity.id,
+                name=activity.name,
+                kind=activity.kind,
+                created_at=activity.created_at,
+                etcd_revision=str(revision),
+                cluster_id=f"{status.cluster_id:016x}",
+                term=status.term,
+                size_bytes=written.size_bytes,
+                stored_bytes=sum(chunk.stored_bytes for chunk in written.chunks),
+                checksum=written.checksum,
+                compression=self.form.compression,
+                encryption=self.form.encryption,
+                metadata=activity.metadata,
+                keyring=keyring,
+                chunks=written.chunks,
+            )
+            await self.index.commit(manifest)
+        except BaseException:
+            await self.index.discard_failed(activity.id)
+            raise
+        return manifest
+
+    async def _write(
+        self, dump: StoreDump, folder: str, on_progress: Callable[[int, int], None]
+    ) -> Written:
+        location, form = self.index.location, self.form
+        files = location.files if form.is_plain else None
+        if files is not None and isinstance(dump, DumpForFiles):
+            return await write_files(files, folder, dump, form.plain_bytes_max, on_progress)
+        return await write_chunks(location, folder, aiter(dump), form, on_progress)
+
+
+async def write_files(
+    files: LocalFiles,
+    folder: str,
+    dump: DumpForFiles,
+    chunk_bytes: int,
+    on_progress: Callable[[int, int], None],
+) -> Written:
+    """Write a dump's chunks below `folder`; see `write_chunks`."""
+    writer = _Writer(files, dump, chunk_bytes, on_progress)
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            await writer.run(folder, tasks)
+    except BaseExceptionGroup as group:
+        raise first_of(group) from group
+    return Written(writer.size_bytes, await dump.sha256(), tuple(writer.chunks))
+
+
+class _Writer:
+    def __init__(
+        self,
+        files: LocalFiles,
+        dump: DumpForFiles,
+        chunk_bytes: int,
+        on_progress: Callable[[int, int], None],
+    ) -> None:
+        self._files = files
+        self._dump = dump
+        self._chunk_bytes = chunk_bytes
+        self._on_progress = on_progress
+        self._slots = asyncio.Semaphore(CHUNKS_IN_FLIGHT)
+        self.chunks: list[ChunkEntry] = []
+        self.size_bytes = 0
+        self._durable = 0
+        self._ended = False
+
+    async def run(self, folder: str, tasks: asyncio.TaskGroup) -> None:
+        while not self._ended:
+            await self._slots.acquire()
+            name, filled = chunk_name(len(self.chunks)), asyncio.Event()
+            tasks.create_task(self._store(folder, name, filled), name="chunk")
+            await filled.wait()
+
+    async def _store(self, folder: str, name: str, filled: asyncio.Event) -> None:
+        async def fill(path: Path) -> None:
+            part = await self._dump.write_file(path, self._chunk_bytes)
+            size = part.size_bytes
+            self.chunks.append(ChunkEntry(name, size, size, part.sha256))
+            self.size_bytes += size
+            self._ended = part.last
+            self._on_progress(self.size_bytes, self._durable)
+            filled.set()
+
+        await self._files.fill(f"{folder}/{name}", fill)
+        self._durable += 1
+        self._on_progress(self.size_bytes, self._durable)
+        self._slots.release()
