@@ -31,7 +31,7 @@ from decube.parts.jobs.part import JobsNeeds, jobs_parts
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
-from decube.parts.orchestrator.node_registry.rest import RegistryRoutes
+from decube.parts.orchestrator.node_registry.rest import MubeRoutes
 from decube.parts.pods.part import PodsPart
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole
@@ -115,7 +115,7 @@ def routes(*, optional: bool = False) -> list[tuple[str, str, RoutePermission]]:
     described = [each for part in parts(optional=optional) if (each := part.rest(streams))]
     handlers = [handler for each in described for handler in each.handlers]
     if optional:
-        handlers += RegistryRoutes(_NOTHING, _NOTHING, SystemClock()).handlers()
+        handlers += MubeRoutes(_NOTHING, _NOTHING, SystemClock()).handlers()
     return [
         (
             min(str(name) for name in handler.http_methods),

@@ -23,14 +23,14 @@ from decube.access.users import OWNER
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.apiserver.answers import Pieces
+from decube.parts.orchestrator.apiserver.answers import ChunkedResponse
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
-from decube.parts.orchestrator.apiserver.auditing import Auditing
-from decube.parts.orchestrator.apiserver.incoming import Incoming
-from decube.parts.orchestrator.apiserver.limits import LIMITS, Limits
-from decube.parts.orchestrator.apiserver.links import Links
-from decube.parts.orchestrator.apiserver.routes import Routes
-from decube.parts.orchestrator.identity.node_certificates import NodeCertificates
+from decube.parts.orchestrator.apiserver.auditing import Auditor
+from decube.parts.orchestrator.apiserver.incoming import ApiRequest
+from decube.parts.orchestrator.apiserver.limits import DEFAULT_LIMITS, InFlightLimits
+from decube.parts.orchestrator.apiserver.links import AgentLinks
+from decube.parts.orchestrator.apiserver.routes import Router
+from decube.parts.orchestrator.identity.node_certificates import NodeCertificateSigner
 from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.policies.following import PolicyAddresses
@@ -40,7 +40,7 @@ from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
-from decube.parts.orchestrator.usage.reports import Usage
+from decube.parts.orchestrator.usage.reports import UsageCache
 from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
@@ -189,14 +189,16 @@ class OwnApi:
     `is_reviewed`: admission plugins, webhooks and policies look at requests.
     """
 
-    def __init__(self, store: Store, *, is_reviewed: bool = False, limits: Limits = LIMITS) -> None:
+    def __init__(
+        self, store: Store, *, is_reviewed: bool = False, limits: InFlightLimits = DEFAULT_LIMITS
+    ) -> None:
         clock = self.clock = ManualClock()
         leases = NodeLeaseStore(store, clock, lambda: True)
         self.guard, self.feeds = Owners(), WatchCaches(leases)
         known = Listers(leases, self.feeds, clock)
         reviewing = known if is_reviewed else None
         self.resources = Registry(leases, clock, SequentialIds(), leases, listers=reviewing)
-        routes = Routes(
+        routes = Router(
             leases,
             self.resources,
             self.feeds,
@@ -204,15 +206,15 @@ class OwnApi:
             guard=self.guard,
             clock=clock,
             token_key=TokenKey("x" * 32),
-            certificates=NodeCertificates("x" * 32),
-            usage=Usage(clock),
+            certificates=NodeCertificateSigner("x" * 32),
+            usage=UsageCache(clock),
             addresses=PolicyAddresses(self.feeds),
-            links=Links(SequentialIds()),
+            links=AgentLinks(SequentialIds()),
             readiness=Readiness(store, self.guard.wait_until_ready, clock),
             limits=limits,
         )
         self._routes = routes
-        api = KubernetesApi(routes, Auditing(self.guard), Drain())
+        api = KubernetesApi(routes, Auditor(self.guard), Drain())
         self._client = httpx2.AsyncClient(
             transport=httpx2.ASGITransport(api), base_url="http://api"
         )
@@ -229,9 +231,9 @@ class OwnApi:
         """Begin a watch and return its lines."""
         scope = {"raw_path": path.encode(), "query_string": query.encode(), "method": "GET"}
         headers = [(b"accept", accept.encode())]
-        incoming = Incoming({**scope, "headers": headers, "client": ("127.0.0.1", 1)}, _nothing)
+        incoming = ApiRequest({**scope, "headers": headers, "client": ("127.0.0.1", 1)}, _nothing)
         found = await self._routes.answer(incoming)
-        assert isinstance(found, Pieces)
+        assert isinstance(found, ChunkedResponse)
         return found.content
 
     async def answer(self, request: Request) -> Answer:

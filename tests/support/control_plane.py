@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptio
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.scheduler.start import run_scheduler
-from decube.parts.orchestrator.usage.reports import Usage
+from decube.parts.orchestrator.usage.reports import UsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import Put, Txn
 
@@ -48,7 +48,7 @@ class ControlPlane:
     async def control(self) -> None:
         """Run the leader's work until cancelled."""
         known = (self.resources, self.feeds, self.clock)
-        autoscaling = partial(Autoscaling, *known[:2], Usage(self.clock), self.clock)
+        autoscaling = partial(Autoscaling, *known[:2], UsageCache(self.clock), self.clock)
         await self.supervisor.run(
             {
                 **controllers(*known, planners(self.feeds, "")),

@@ -26,7 +26,7 @@ from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import IdentityFiles
 from decube.parts.orchestrator.identity.renewal import CertificateRenewal
-from decube.parts.orchestrator.node_registry.configuration import read_registry
+from decube.parts.orchestrator.node_registry.configuration import read_node_inventory
 from decube.parts.orchestrator.part import OrchestratorPart
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
@@ -70,7 +70,7 @@ class Orchestrator:
         self._facts = facts
         self._directory = data_directory
         self._agent: asyncio.Task[None] | None = None
-        registry = read_registry(os.environ)
+        registry = read_node_inventory(os.environ)
         self._address = settings.address
         self._drain = Drain()
         try:

@@ -1,7 +1,7 @@
-"""Which servers offer the Kubernetes API of a store.
+"""Tracks the servers that serve the Kubernetes API of a store, like the lease endpoint reconciler.
 
-Each announces its address with a lease of the store. So pods and agents find all servers through
-the endpoints of the Service `kubernetes`, and a lost one disappears after seconds.
+Each server publishes its address under a lease of the store. Pods and agents find all servers
+through the endpoints of the Service `kubernetes`, and a lost server disappears within seconds.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class ApiServers:
-    """Announces this server, and knows the others."""
+    """Publishes this server's address, and lists the addresses of all API servers."""
 
     def __init__(self, store: Store, clock: Clock) -> None:
         self.own: ServerAddress | None = None
@@ -33,13 +33,13 @@ class ApiServers:
         self._store = store
         self._clock = clock
         self._lease = NO_LEASE
-        self._found: tuple[ServerAddress, ...] = ()
+        self._addresses: tuple[ServerAddress, ...] = ()
 
     def all(self) -> tuple[ServerAddress, ...]:
         """Return the addresses of all servers."""
-        if self.own is None or self.own in self._found:
-            return self._found
-        return self.own, *self._found
+        if self.own is None or self.own in self._addresses:
+            return self._addresses
+        return self.own, *self._addresses
 
     async def run(self) -> None:
         """Announce this server until cancelled."""
@@ -52,7 +52,7 @@ class ApiServers:
             await self._clock.sleep(_RENEWAL_S)
 
     async def _announce(self, own: ServerAddress) -> None:
-        """Renew the announcement, and read those of others."""
+        """Renew this server's lease, and read the addresses of all servers."""
         try:
             if self._lease != NO_LEASE:
                 await self._store.lease_keep_alive(self._lease)
@@ -64,8 +64,8 @@ class ApiServers:
             announcement = Put(_ROOT + address.replace(b" ", b"/"), address, lease=lease)
             await self._store.txn(Txn(success=(announcement,)))
             self._lease = lease
-        found = await self._store.range(RangeRequest(range=KeyRange.prefix(_ROOT)))
-        addresses = (row.value.decode(errors="replace").partition(" ") for row in found.kvs)
-        self._found = tuple(
+        published = await self._store.range(RangeRequest(range=KeyRange.prefix(_ROOT)))
+        addresses = (row.value.decode(errors="replace").partition(" ") for row in published.kvs)
+        self._addresses = tuple(
             ServerAddress(host, int(port)) for host, _, port in addresses if port.isdecimal()
         )

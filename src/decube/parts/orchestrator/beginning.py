@@ -1,4 +1,4 @@
-"""The objects that exist from the start."""
+"""Creates the objects that every cluster has: system namespaces, priority classes and others."""
 
 from __future__ import annotations
 
@@ -14,10 +14,13 @@ from decube.model.server_secrets import KUBERNETES_SECRET_KEY
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     API_SERVICES,
+    CLUSTER_ROLES,
+    NAMESPACES,
     PRIORITY_CLASSES,
+    ROLES,
     SERVICE_CIDRS,
+    SERVICES,
     built_in_kinds,
-    kind_of,
 )
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS, SERVICE_NETWORK
 from decube.parts.orchestrator.registry.admission.plugins.priority import SYSTEM_PRIORITY_CLASSES
@@ -29,14 +32,15 @@ from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import Condition, ServiceCIDR
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
-_RANGE_NAME: Final = "kubernetes"
-NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-lease")
-_DNS: Final = {
+_SERVICE_CIDR_NAME: Final = "kubernetes"
+_SYSTEM_NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-lease")
+_DNS_SERVICE: Final = {
     "metadata": {
         "namespace": "kube-system",
         "name": "kube-dns",
@@ -50,9 +54,8 @@ _DNS: Final = {
         ],
     },
 }
-"""Each node answers at this address itself."""
-_ROLES: Final = "rbac.authorization.k8s.io/v1"
-_DELEGATOR: Final = {
+"""Has no pods: each agent serves DNS at this address itself."""
+_AUTH_DELEGATOR: Final = {
     "metadata": {"name": "system:auth-delegator"},
     "rules": [
         {"verbs": ["create"], "apiGroups": [group], "resources": [resource]}
@@ -73,82 +76,85 @@ _AUTHENTICATION_READER: Final = {
         }
     ],
 }
-"""Charts bind both roles to programs that let the API identify their own clients."""
+"""Charts bind this role and `system:auth-delegator` for delegated authentication."""
 _log = structlog.get_logger("decube.kubernetes")
 
 
-async def create_first_objects(resources: Registry, store: Store) -> None:
-    """Create the objects that are missing. Pods of the flat API can be in any namespace."""
+async def create_system_objects(registry: Registry, store: Store) -> None:
+    """Create the objects that the API needs to be ready, and namespaces for flat API pods."""
     secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())
     await store.txn(Txn(compares=(revision_equals(secret.key, 0),), success=(secret,)))
-    for item in SYSTEM_PRIORITY_CLASSES:
-        await _ensure(resources, PRIORITY_CLASSES, item)
-    for name in dict.fromkeys((*NAMESPACES, *await namespaces_of_pods(store))):
-        await _ensure(resources, kind_of("v1", "Namespace"), {"metadata": {"name": name}})
-    await _ensure_range(resources)
-    await _ensure(resources, kind_of("v1", "Service"), _DNS)
+    for priority_class in SYSTEM_PRIORITY_CLASSES:
+        await _ensure(registry, PRIORITY_CLASSES, priority_class)
+    for name in dict.fromkeys((*_SYSTEM_NAMESPACES, *await namespaces_of_pods(store))):
+        await _ensure(registry, NAMESPACES, {"metadata": {"name": name}})
+    await _ensure_service_cidr(registry)
+    await _ensure(registry, SERVICES, _DNS_SERVICE)
 
 
-async def ensure_objects(resources: Registry, store: Store, clock: Clock) -> None:
-    """Create all missing objects, as soon as the store is available and has space."""
+async def bootstrap_cluster(registry: Registry, store: Store, clock: Clock) -> None:
+    """Create all missing system objects, retrying while the store is unavailable or full."""
     backoff = Backoff(clock=clock)
     while True:
         try:
-            await create_first_objects(resources, store)
-            await _create_expected_objects(resources)
+            await create_system_objects(registry, store)
+            await _create_compatibility_objects(registry)
         except (Exhausted, Unavailable):
             await backoff.pause()
         else:
             return
 
 
-async def _create_expected_objects(resources: Registry) -> None:
-    """Create what charts and tools look for. The start does not wait for it."""
-    await _ensure(resources, kind_of(_ROLES, "ClusterRole"), _DELEGATOR)
-    await _ensure(resources, kind_of(_ROLES, "Role"), _AUTHENTICATION_READER)
+async def _create_compatibility_objects(registry: Registry) -> None:
+    """Create the roles and APIServices that charts and tools expect. Startup does not wait."""
+    await _ensure(registry, CLUSTER_ROLES, _AUTH_DELEGATOR)
+    await _ensure(registry, ROLES, _AUTHENTICATION_READER)
     missing = []
     for group, version in dict.fromkeys((kind.group, kind.version) for kind in built_in_kinds()):
         try:
-            await resources.get(API_SERVICES, "", f"{version}.{group}")
+            await registry.get(API_SERVICES, "", f"{version}.{group}")
         except StatusError as error:
             if error.reason == "NotFound":
-                missing.append(local_api_service(group, version, resources.timestamp))
-    await resources.create_many(API_SERVICES, missing)
+                missing.append(local_api_service(group, version, registry.timestamp))
+    await registry.create_many(API_SERVICES, missing)
 
 
-async def _ensure_range(resources: Registry) -> None:
-    """Create the object that shows from which addresses Services get theirs."""
+async def _ensure_service_cidr(registry: Registry) -> None:
+    """Create the default ServiceCIDR, and mark it as ready."""
     spec, status = {"cidrs": [str(SERVICE_NETWORK)]}, WriteOptions(subresource="status")
-    await _ensure(resources, SERVICE_CIDRS, {"metadata": {"name": _RANGE_NAME}, "spec": spec})
-    now = resources.timestamp
-    with suppress(StatusError):  # by a webhook, which also reviews updates that change nothing
-        await resources.update(
-            SERVICE_CIDRS, ("", _RANGE_NAME), lambda item: _ready(item, now), status
+    await _ensure(registry, SERVICE_CIDRS, {"metadata": {"name": _SERVICE_CIDR_NAME}, "spec": spec})
+    now = registry.timestamp
+    with suppress(StatusError):  # A webhook may reject even an update that changes nothing.
+        await registry.update(
+            SERVICE_CIDRS,
+            ("", _SERVICE_CIDR_NAME),
+            lambda service_cidr: _with_ready_condition(service_cidr, now),
+            status,
         )
 
 
-def _ready(item: Object, now: str) -> Object:
-    """Return the range of the Services' addresses as one that is in use."""
-    if item.get("status", {}).get("conditions"):
-        return item
-    condition = {
+def _with_ready_condition(service_cidr: ServiceCIDR, now: str) -> ServiceCIDR:
+    """Return a ServiceCIDR with the condition `Ready`, unless it has conditions already."""
+    if service_cidr.get("status", {}).get("conditions"):
+        return service_cidr
+    condition: Condition = {
         "type": "Ready",
         "status": "True",
         "reason": "",
         "message": "Kubernetes default Service CIDR is ready",
         "lastTransitionTime": now,
     }
-    return {**item, "status": {"conditions": [condition]}}
+    return {**service_cidr, "status": {"conditions": [condition]}}
 
 
-async def _ensure(resources: Registry, kind: ResourceKind, item: Object) -> None:
-    """Create a missing object. A webhook that refuses it must not stop the controllers."""
-    metadata = item["metadata"]
+async def _ensure(registry: Registry, kind: ResourceKind, obj: Object) -> None:
+    """Create an object if it is missing. A rejection by a webhook is only logged."""
+    metadata = obj["metadata"]
     with suppress(StatusError):
-        await resources.get(kind, metadata.get("namespace", ""), metadata["name"])
+        await registry.get(kind, metadata.get("namespace", ""), metadata["name"])
         return
     try:
-        await resources.create(kind, item, WriteOptions())
+        await registry.create(kind, obj, WriteOptions())
     except StatusError as error:
         if error.reason != "AlreadyExists":
             name = metadata["name"]

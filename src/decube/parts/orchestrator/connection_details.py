@@ -1,4 +1,4 @@
-"""The REST route from which commands learn how to reach the Kubernetes API. It has no secrets."""
+"""The public REST route from which the CLI learns the address and CA of the Kubernetes API."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConnectionDetailsPart(Part):
-    """Serves the route."""
+    """The server part that serves this route."""
 
-    def __init__(self, servers: ApiServers, authority: str, kubeconfig: Path) -> None:
+    def __init__(self, servers: ApiServers, ca_pem: str, kubeconfig: Path) -> None:
         self._servers = servers
-        self._authority = authority
+        self._ca_pem = ca_pem
         self._kubeconfig = kubeconfig
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
@@ -60,6 +60,6 @@ class ConnectionDetailsPart(Part):
         is_local = is_owner(scope) or client == server or Address(client, 0).is_loopback
         return ConnectionDetails(
             address=str(Address(*self._servers.own)),
-            certificate_authority=self._authority,
+            certificate_authority=self._ca_pem,
             kubeconfig=str(self._kubeconfig) if is_local else "",
         )

@@ -1,4 +1,4 @@
-"""What is wrong with the orchestrator while it continues to work: for health checks and metrics."""
+"""The readiness of the Kubernetes API, and the problems that degrade a running orchestrator."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ _NAMED_MAX: Final = 5
 
 
 class OrchestratorHealth(Collector):
-    """Unreadable rows and failing controllers. Only the leader knows all of them."""
+    """Reports unreadable objects and failing controllers. Only the leader knows all of them."""
 
-    def __init__(self, feeds: WatchCaches, supervisor: Supervisor) -> None:
-        self._feeds = feeds
+    def __init__(self, watch_caches: WatchCaches, supervisor: Supervisor) -> None:
+        self._watch_caches = watch_caches
         self._supervisor = supervisor
 
     def problem(self) -> str:
-        """Return what an administrator has to repair, or ""."""
+        """Return a summary of the problems that an administrator must repair, or ""."""
         problems = self._supervisor.problems()[:_NAMED_MAX]
-        if rows := self._feeds.unreadable():
+        if rows := self._watch_caches.unreadable():
             names = [object_name(rows[key], key) for key in sorted(rows)[:_NAMED_MAX]]
             more = f" and {len(rows) - len(names)} more" if len(rows) > len(names) else ""
             problems.insert(0, f"unreadable objects: {', '.join(names)}{more}")
@@ -44,7 +44,7 @@ class OrchestratorHealth(Collector):
             "Stored Kubernetes objects that cannot be read",
             labels=["resource"],
         )
-        counts = Counter(kind.group_resource for kind in self._feeds.unreadable().values())
+        counts = Counter(kind.group_resource for kind in self._watch_caches.unreadable().values())
         for resource, count in counts.items():
             unreadable.add_metric([resource], count)
         yield unreadable

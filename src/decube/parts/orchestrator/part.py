@@ -1,4 +1,4 @@
-"""The orchestrator as a part of a server: its API, and its background tasks."""
+"""Wires the orchestrator into a server: the API server, the registry and the controllers."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.api_servers import ApiServers
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
-from decube.parts.orchestrator.apiserver.auditing import Auditing
+from decube.parts.orchestrator.apiserver.auditing import Auditor
 from decube.parts.orchestrator.apiserver.flat_pods import FlatPodWriter
-from decube.parts.orchestrator.apiserver.links import Links
-from decube.parts.orchestrator.apiserver.routes import Routes
-from decube.parts.orchestrator.apiserver.tunnels import Tunnels
-from decube.parts.orchestrator.beginning import create_first_objects, ensure_objects
+from decube.parts.orchestrator.apiserver.links import AgentLinks
+from decube.parts.orchestrator.apiserver.routes import Router
+from decube.parts.orchestrator.apiserver.tunnels import PodTunnels
+from decube.parts.orchestrator.beginning import bootstrap_cluster, create_system_objects
 from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
 from decube.parts.orchestrator.controllers.certificate_signing import CertificateRequests
 from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
@@ -27,10 +27,10 @@ from decube.parts.orchestrator.controllers.manager import (
 )
 from decube.parts.orchestrator.controllers.node_lifecycle.health import GRACE_S
 from decube.parts.orchestrator.health import OrchestratorHealth
-from decube.parts.orchestrator.identity.files import derive
-from decube.parts.orchestrator.identity.node_certificates import NodeCertificates
+from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.identity.node_certificates import NodeCertificateSigner
 from decube.parts.orchestrator.identity.token_key import TokenKey
-from decube.parts.orchestrator.identity.user_certificates import UserCertificates
+from decube.parts.orchestrator.identity.user_certificates import UserCertificateSigner
 from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.readiness import Readiness
 from decube.parts.orchestrator.registry.cache.listers import Listers
@@ -39,7 +39,7 @@ from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.scheduler.start import run_scheduler
-from decube.parts.orchestrator.usage.reports import Usage
+from decube.parts.orchestrator.usage.reports import UsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 
     from decube.access.always_on import AlwaysOn
     from decube.kit.encryption import Encryption
-    from decube.parts.orchestrator.identity.files import Identity
+    from decube.parts.orchestrator.identity.files import ClusterIdentity
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
     from decube.reconcile.supervisor import ControllerStatus
     from decube.serving.node_info import NodeInfoSource
@@ -66,7 +66,7 @@ class OrchestratorPart(Part):
     def __init__(  # noqa: PLR0913 - what a server decides
         self,
         store: Store,
-        identity: Identity,
+        identity: ClusterIdentity,
         guard: AlwaysOn,
         drain: Drain,
         *,
@@ -92,29 +92,29 @@ class OrchestratorPart(Part):
         # Only one set of controllers runs at a time: they share the cache of relations.
         self._controlling = asyncio.Lock()
         self.health = OrchestratorHealth(self._feeds, self._supervisor)
-        links = Links(RandomIds())
-        self._known = Listers(self._leases, self._feeds, self._clock, Tunnels(links))
+        links = AgentLinks(RandomIds())
+        self._known = Listers(self._leases, self._feeds, self._clock, PodTunnels(links))
         resources = Registry(self._leases, self._clock, RandomIds(), self._leases, self._known)
         self._resources = resources
         self._token_key = TokenKey(identity.secret)
-        self._usage = Usage(self._clock)
+        self._usage = UsageCache(self._clock)
         self._addresses = PolicyAddresses(self._feeds)
         self._readiness = Readiness(store, guard.wait_until_ready, self._clock, server)
-        routes = Routes(
+        routes = Router(
             self._leases,
             resources,
             self._feeds,
-            known=self._known,
+            listers=self._known,
             guard=guard,
             clock=self._clock,
             token_key=self._token_key,
-            certificates=NodeCertificates(identity.secret),
+            certificates=NodeCertificateSigner(identity.secret),
             usage=self._usage,
             addresses=self._addresses,
             links=links,
             readiness=self._readiness,
         )
-        self.api = KubernetesApi(routes, Auditing(guard), drain)
+        self.api = KubernetesApi(routes, Auditor(guard), drain)
         self.flat_pods = FlatPodWriter(routes.access, resources, self._feeds)
         self.servers = ApiServers(store, self._clock)
 
@@ -130,11 +130,9 @@ class OrchestratorPart(Part):
         if self._registry is None:
             return []
         # Most servers do not need this module.
-        from decube.parts.orchestrator.node_registry.rest import (  # noqa: PLC0415
-            RegistryRoutes,
-        )
+        from decube.parts.orchestrator.node_registry.rest import MubeRoutes  # noqa: PLC0415
 
-        return RegistryRoutes(self._registry, self._resources, self._clock).handlers()
+        return MubeRoutes(self._registry, self._resources, self._clock).handlers()
 
     def tasks(self) -> Sequence[Task]:
         """Return what runs beside the API."""
@@ -180,14 +178,14 @@ class OrchestratorPart(Part):
     async def _lead(self, resources: Registry, store: Store) -> None:
         # First, so that the API is ready only with all of them. "bootstrap" reports a failure.
         with suppress(Exception):
-            await create_first_objects(resources, store)
+            await create_system_objects(resources, store)
         # Objects of unknown kinds would have no owners.
         await self._feeds.definitions.cache.wait_until_loaded()
         feeds, clock = self._feeds, self._clock
         planned = (
-            *planners(feeds, self._identity.authority, self._token_key),
+            *planners(feeds, self._identity.ca_pem, self._token_key),
             ApiService(self.servers.all),
-            CertificateRequests(UserCertificates(derive(self._identity.secret).signer)),
+            CertificateRequests(UserCertificateSigner(derive_ca(self._identity.secret).signer)),
         )
 
         def autoscale(status: ControllerStatus) -> Awaitable[None]:
@@ -198,6 +196,6 @@ class OrchestratorPart(Part):
                 **controllers(resources, feeds, clock, planned, self._node_grace_s),
                 "scheduler": partial(run_scheduler, resources, feeds, clock),
                 "autoscaler": autoscale,
-                "bootstrap": lambda _: ensure_objects(resources, store, clock),
+                "bootstrap": lambda _: bootstrap_cluster(resources, store, clock),
             }
         )

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import NAMESPACES, SERVICE_ACCOUNTS, SERVICES
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
@@ -23,43 +23,44 @@ if TYPE_CHECKING:
     from decube.serving.node_info import NodeInfoSource
     from decube.store.protocol import Store
 
-_KEYS: Final = (
-    kind_of("v1", "Namespace").key("", "default"),
-    kind_of("v1", "ServiceAccount").key("default", "default"),
-    kind_of("v1", "Service").key("default", "kubernetes"),
+_REQUIRED_KEYS: Final = (
+    NAMESPACES.key("", "default"),
+    SERVICE_ACCOUNTS.key("default", "default"),
+    SERVICES.key("default", "kubernetes"),
 )
-_LOOK_S: Final = 0.02
+_POLL_S: Final = 0.02
 _START_S_MAX: Final = 10.0
-"""How long the start of a server waits. Without a leader, the objects can be missing for longer."""
+"""How long server startup waits for readiness. Without a leader it can take longer."""
 _log = structlog.get_logger("decube.kubernetes")
 
 
 class Readiness:
-    """Becomes ready once, while `run` runs. `roles` returns when the roles are known.
+    """Becomes ready once RBAC is loaded and the leader has created the system objects.
 
-    `server` has the health that probes report in addition.
+    Pods need the default ServiceAccount, and their programs the Service `kubernetes`. `server`
+    provides the store's health, which the probes also report.
     """
 
     def __init__(
         self,
         store: Store,
-        roles: Callable[[], Awaitable[None]],
+        wait_for_roles: Callable[[], Awaitable[None]],
         clock: Clock,
         server: NodeInfoSource | None = None,
     ) -> None:
         self.server = server
         self._store = store
-        self._roles = roles
+        self._wait_for_roles = wait_for_roles
         self._clock = clock
         self._ready = asyncio.Event()
 
     @property
     def is_ready(self) -> bool:
-        """Whether the first request of any user works."""
+        """Whether RBAC is loaded and the system objects exist."""
         return self._ready.is_set()
 
     async def wait_until_ready(self) -> None:
-        """Return when the API is ready, or after a limited time."""
+        """Wait until the API is ready, or log a warning after a timeout."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_START_S_MAX):
                 await self._ready.wait()
@@ -67,15 +68,15 @@ class Readiness:
             _log.warning("the Kubernetes API is not ready yet: its first objects are missing")
 
     async def run(self) -> None:
-        """Look until the API is ready."""
-        await self._roles()
+        """Poll until the API is ready."""
+        await self._wait_for_roles()
         while not await self._has_objects():
-            await self._clock.sleep(_LOOK_S)
+            await self._clock.sleep(_POLL_S)
         self._ready.set()
 
     async def _has_objects(self) -> bool:
         try:
-            for key in _KEYS:
+            for key in _REQUIRED_KEYS:
                 request = RangeRequest(range=KeyRange(key), count_only=True)
                 if not (await self._store.range(request)).count:
                     return False

@@ -1,1 +1,1 @@
-"""The Kubernetes API over HTTP."""
+"""The Kubernetes API over HTTP. `app` is the ASGI application, and `router` picks the handler."""

@@ -2,34 +2,28 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal
 
 from decube.parts.orchestrator.model.errors import StatusError
 
-Form = Literal["object", "Table", "PartialObjectMetadata"]
-_JSON: Final = frozenset({"application/json", "application/*", "*/*", ""})
+Representation = Literal["object", "Table", "PartialObjectMetadata"]
+_ACCEPTED_JSON: Final = frozenset({"application/json", "application/*", "*/*", ""})
 
 
-class Wanted(NamedTuple):
-    """A form, and whether the answer may be an object without it."""
-
-    form: Form = "object"
-
-
-def wanted_form(accept: str) -> Wanted:
-    """Return the first form of an `Accept` header that the API has. Raises `StatusError`."""
-    for choice in accept.split(","):
-        media, *parameters = (part.strip() for part in choice.split(";"))
-        if media.lower() not in _JSON:
+def negotiate_representation(accept: str) -> Representation:
+    """Return the first supported representation in an `Accept` header. Raises `StatusError`."""
+    for media_range in accept.split(","):
+        media_type, *parameters = (field.strip() for field in media_range.split(";"))
+        if media_type.lower() not in _ACCEPTED_JSON:
             continue
-        options = dict(part.partition("=")[::2] for part in parameters)
-        form = options.get("as", "")
-        if form == "Table" and options.get("g") == "meta.k8s.io":
-            return Wanted("Table")
-        if form in ("PartialObjectMetadata", "PartialObjectMetadataList"):
-            return Wanted("PartialObjectMetadata")
-        if not form:
-            return Wanted()
+        options = dict(field.partition("=")[::2] for field in parameters)
+        requested = options.get("as", "")
+        if requested == "Table" and options.get("g") == "meta.k8s.io":
+            return "Table"
+        if requested in ("PartialObjectMetadata", "PartialObjectMetadataList"):
+            return "PartialObjectMetadata"
+        if not requested:
+            return "object"
     raise StatusError(
         "NotAcceptable",
         "only the following media types are accepted: application/json",

@@ -1,4 +1,4 @@
-"""Who sends a request to the Kubernetes API, and whether it is allowed."""
+"""Authenticates and authorizes requests to the Kubernetes API."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from decube.access.guard import Presented
 from decube.access.permissions import Attributes, Permission, denial_message
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
-from decube.parts.orchestrator.apiserver.impersonation import HEADERS, impersonated
+from decube.parts.orchestrator.apiserver.impersonation import (
+    IMPERSONATION_HEADERS,
+    impersonated_user,
+)
 from decube.parts.orchestrator.identity.join_tokens import is_join_token
 from decube.parts.orchestrator.model.errors import StatusError, forbidden
 from decube.parts.orchestrator.model.kinds import kind_of
@@ -27,10 +30,10 @@ if TYPE_CHECKING:
 
     from decube.access.always_on import AlwaysOn
     from decube.access.permissions import Verb
-    from decube.parts.orchestrator.apiserver.incoming import Incoming
-    from decube.parts.orchestrator.apiserver.node_access import NodeAccess
+    from decube.parts.orchestrator.apiserver.incoming import ApiRequest
+    from decube.parts.orchestrator.apiserver.node_access import NodeAuthorizer
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.identity.account_tokens import AccountTokens
+    from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
     from decube.parts.orchestrator.model.metadata import Object
 
 _PATH_VERBS: Final[Mapping[str, Verb]] = {
@@ -40,83 +43,88 @@ _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
-_SESSIONS: Final = ("attach", "exec", "portforward")
-"""A WebSocket begins with GET, but the permission to read does not allow these."""
+_INTERACTIVE_SUBRESOURCES: Final = ("attach", "exec", "portforward")
+"""Their WebSocket upgrade is a GET, but they require the verb `create` too."""
 _EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
-_ONE_NAME: Final = re.compile(r"metadata\.name==?([^=]+)")
+_NAME_SELECTOR: Final = re.compile(r"metadata\.name==?([^=]+)")
 
 
-class Access:
-    """The guard, for requests of Kubernetes' clients."""
+class AccessControl:
+    """Applies the server's guard, service account tokens and the node authorizer to requests."""
 
-    def __init__(self, guard: AlwaysOn, accounts: AccountTokens, nodes: NodeAccess) -> None:
+    def __init__(
+        self,
+        guard: AlwaysOn,
+        accounts: ServiceAccountAuthenticator,
+        node_authorizer: NodeAuthorizer,
+    ) -> None:
         self._guard = guard
-        self._nodes = nodes
+        self._node_authorizer = node_authorizer
         self._accounts = accounts
 
-    async def user_of(self, request: Incoming) -> User:
-        """Authenticate a request, and set and return its `user`. Raises `StatusError`."""
+    async def authenticate_request(self, request: ApiRequest) -> User:
+        """Set and return `request.user`, after any impersonation. Raises `StatusError`."""
         try:
-            user = await self._authenticate(_presented(request))
+            user = await self._identify(_credential_of(request))
         except Unauthenticated as error:
             raise StatusError("Unauthorized", error.message) from error
         request.user = user
-        if request.has_any(HEADERS):
-            request.user = impersonated(self._guard, user, request)
+        if request.has_any_header(IMPERSONATION_HEADERS):
+            request.user = impersonated_user(self._guard, user, request)
             request.impersonator = user
         return request.user
 
-    def permit_of(self, request: Incoming) -> Permit:
-        """Return how a long response to an authorized request is revalidated."""
-        scope, presented = cast("Scope", request.scope), _presented(request)
+    def permit_of(self, request: ApiRequest) -> Permit:
+        """Return the callbacks that revalidate a watch or stream while it stays open."""
+        scope, credential = cast("Scope", request.scope), _credential_of(request)
         user = request.user or ANONYMOUS
-        registration = self._nodes.registration_of(user)
+        registration = self._node_authorizer.registration_of(user)
 
-        async def authenticate() -> object:
+        async def reauthenticate() -> object:
             await check_session(scope)
-            await self._authenticate(presented)
-            return self._guard.policy_version, self._nodes.version_of(user)
+            await self._identify(credential)
+            return self._guard.policy_version, self._node_authorizer.version_of(user)
 
-        def authorize() -> None:
-            if registration and registration != self._nodes.registration_of(user):
+        def reauthorize() -> None:
+            if registration and registration != self._node_authorizer.registration_of(user):
                 raise Denied(f'node "{node_of(user)}" was deleted')
             try:
                 if request.impersonator is not None:
-                    impersonated(self._guard, request.impersonator, request)
+                    impersonated_user(self._guard, request.impersonator, request)
                 if request.target is not None:
-                    self.check_request(user, request.target, request.query)
+                    self.authorize_request(user, request.target, request.query)
             except StatusError as error:
                 raise Denied(error.message) from error
 
-        return Permit((presented, session_of(scope), user), authenticate, authorize)
+        return Permit((credential, session_of(scope), user), reauthenticate, reauthorize)
 
-    async def _authenticate(self, presented: Presented | None) -> User:
-        """Return the owner, a service account or another user. Raises `Unauthenticated`."""
-        if presented is None:
+    async def _identify(self, credential: Presented | None) -> User:
+        """Return the user that a credential identifies. Raises `Unauthenticated`."""
+        if credential is None:
             return OWNER
-        scheme, _, token = presented.authorization.partition(" ")
+        scheme, _, token = credential.authorization.partition(" ")
         if scheme.lower() == "bearer":
             identified = await self._accounts.identify(token.strip())
             if identified is not None:
                 return identified.user
-        found = self._guard.authenticate(presented)
-        return found if isinstance(found, User) else await found
+        result = self._guard.authenticate(credential)
+        return result if isinstance(result, User) else await result
 
-    def check_request(self, user: User, target: Target, query: Mapping[str, str]) -> None:
-        """Check all permissions that the path and query of a request need. Raises `StatusError`."""
-        self.check(user, target, query)
-        if target.verb == "get" and target.subresource in _SESSIONS:
-            self.check(user, target._replace(verb="create"))
+    def authorize_request(self, user: User, target: Target, query: Mapping[str, str]) -> None:
+        """Authorize a resource request by its path and query. Raises `StatusError`."""
+        self.authorize(user, target, query)
+        if target.verb == "get" and target.subresource in _INTERACTIVE_SUBRESOURCES:
+            self.authorize(user, target._replace(verb="create"))
 
-    def check(self, user: User, target: Target, query: Mapping[str, str] | None = None) -> None:
-        """Check a request for objects. Raises `StatusError`."""
+    def authorize(self, user: User, target: Target, query: Mapping[str, str] | None = None) -> None:
+        """Authorize a verb on a resource, by node authorizer or RBAC. Raises `StatusError`."""
         kind = target.kind
-        if self._nodes.allows(user, target, query or {}):
+        if self._node_authorizer.allows(user, target, query or {}):
             return
-        part = f"/{target.subresource}" if target.subresource else ""
-        permission = Permission(cast("Verb", target.verb), f"{kind.resource}{part}", kind.group)
+        suffix = f"/{target.subresource}" if target.subresource else ""
+        permission = Permission(cast("Verb", target.verb), f"{kind.resource}{suffix}", kind.group)
         name = target.name or selected_name(target.verb, query)
-        # A namespace is in itself, so its own roles can allow to read it.
+        # A Namespace counts as inside itself, so that its own Roles can grant access to it.
         namespace = target.name if kind.group_resource == "namespaces" else target.namespace
         action = Attributes(permission, namespace, name)
         try:
@@ -124,46 +132,46 @@ class Access:
         except (Denied, Unauthenticated) as error:
             raise forbidden(kind, name, denial_message(user.name, action)) from error
 
-    def check_approval(self, user: User, request: Object) -> None:
-        """Check that a user may approve requests to this signer. Raises `StatusError`."""
-        signer = request["spec"]["signerName"]
+    def authorize_approval(self, user: User, csr: Object) -> None:
+        """Authorize the verb `approve` on the signer of a CSR. Raises `StatusError`."""
+        signer = csr["spec"]["signerName"]
         domain, _, _ = signer.partition("/")
         for name in (signer, f"{domain}/*"):
-            wanted = Permission(cast("Verb", "approve"), "signers", "certificates.k8s.io")
+            permission = Permission(cast("Verb", "approve"), "signers", "certificates.k8s.io")
             with suppress(Denied, Unauthenticated):
-                self._guard.check(user, Attributes(wanted, name=name))
+                self._guard.check(user, Attributes(permission, name=name))
                 return
-        text = f'user not permitted to approve requests with signerName "{signer}"'
-        kind = kind_of(request["apiVersion"], request["kind"])
-        raise forbidden(kind, request["metadata"]["name"], text)
+        message = f'user not permitted to approve requests with signerName "{signer}"'
+        kind = kind_of(csr["apiVersion"], csr["kind"])
+        raise forbidden(kind, csr["metadata"]["name"], message)
 
-    def check_may_issue_join_tokens(self, user: User) -> None:
-        """Check that a user is an administrator, since a token is an identity. Raises `StatusError`."""
+    def authorize_node_credentials(self, user: User) -> None:
+        """Require cluster-admin, because a join token grants an identity. Raises `StatusError`."""
         try:
             self._guard.check(user, _EVERYTHING)
         except (Denied, Unauthenticated) as error:
-            text = (
+            message = (
                 f'User "{user.name}" cannot issue credentials for nodes: that needs the role '
                 "cluster-admin"
             )
-            raise StatusError("Forbidden", text) from error
+            raise StatusError("Forbidden", message) from error
 
-    async def check_secret(self, user: User, secret: Object, _: Object | None) -> None:
-        """Keep users who may write Secrets from writing a join token. Raises `StatusError`."""
+    async def authorize_secret_write(self, user: User, secret: Object, _: Object | None) -> None:
+        """Require cluster-admin for writing a Secret that is a join token. Raises `StatusError`."""
         if is_join_token(secret):
-            self.check_may_issue_join_tokens(user)
+            self.authorize_node_credentials(user)
 
-    def check_path(self, user: User, request: Incoming) -> None:
-        """Check a request that is not about objects. Raises `StatusError`."""
+    def authorize_non_resource(self, user: User, request: ApiRequest) -> None:
+        """Authorize a request for a non-resource URL, such as `/apis`. Raises `StatusError`."""
         verb, path = _PATH_VERBS.get(request.method, "get"), request.path
         try:
             self._guard.check(user, Attributes(Permission(verb, ""), path=path))
         except (Denied, Unauthenticated) as error:
-            text = f'forbidden: User "{user.name}" cannot {verb} path "{path}"'
-            raise StatusError("Forbidden", text) from error
+            message = f'forbidden: User "{user.name}" cannot {verb} path "{path}"'
+            raise StatusError("Forbidden", message) from error
 
 
-def _presented(request: Incoming) -> Presented | None:
+def _credential_of(request: ApiRequest) -> Presented | None:
     """Return the credential of a request; None for the owner's socket, which needs none."""
     authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
     if is_owner(scope):
@@ -173,11 +181,11 @@ def _presented(request: Incoming) -> Presented | None:
 
 
 def selected_name(verb: str, query: Mapping[str, str] | None) -> str:
-    """Return the name of the only object that a list or watch can have, "" if there is none."""
+    """Return the name that the field selector of a list or watch requires, or ""."""
     if not query or verb not in ("list", "watch"):
         return ""
     selector = query.get("fieldSelector", "")
     if "\\" in selector:
         return ""  # an escaped comma does not end a term
-    terms = map(_ONE_NAME.fullmatch, selector.split(","))
-    return next((found[1] for found in terms if found), "")
+    terms = map(_NAME_SELECTOR.fullmatch, selector.split(","))
+    return next((match[1] for match in terms if match), "")

@@ -1,4 +1,4 @@
-"""Answers: JSON, or the `Status` of a refusal."""
+"""The responses that handlers return: complete, chunked, or relayed from an agent."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from decube.parts.orchestrator.model.errors import StatusError
+
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 
-    from decube.parts.orchestrator.model.errors import StatusError
+    from decube.parts.orchestrator.model.metadata import Object
 
     Headers = list[tuple[bytes, bytes]]
 
@@ -21,8 +23,8 @@ _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
 
 
-class Answer:
-    """A complete response."""
+class Response:
+    """A response whose body is complete."""
 
     __slots__ = ("body", "headers", "status")
 
@@ -38,56 +40,68 @@ class Answer:
         ]
 
 
-class Pieces(NamedTuple):
-    """A response that is sent while it is made. An endless one ends with the server."""
+class ChunkedResponse(NamedTuple):
+    """A response that is streamed in chunks. `is_endless` marks a watch, which shutdown ends."""
 
     content: AsyncGenerator[bytes]
     is_endless: bool = False
     warnings: Sequence[str] = ()
 
 
-class Stream(NamedTuple):
-    """A response that a function makes. It gets the scope of the request, and `send`."""
+class RawResponse(NamedTuple):
+    """A response that takes over the connection: `run` gets the ASGI scope and `send`."""
 
     run: Callable[[dict[str, Any], Callable[[dict[str, Any]], Awaitable[None]]], Awaitable[None]]
 
 
-def json_answer(value: Any, status: int = 200) -> Answer:  # noqa: ANN401 - any JSON
-    """Return a value as JSON."""
-    return Answer(status, msgspec.json.encode(value))
+def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - any JSON
+    """Return a response with a JSON body."""
+    return Response(status, msgspec.json.encode(value))
 
 
-def refusal(error: StatusError) -> Answer:
-    """Return the answer to a refused request."""
-    answer = json_answer(error.status(), error.code)
+def error_response(error: StatusError) -> Response:
+    """Return the `Status` response for an error, with `Retry-After` if the error has a delay."""
+    response = json_response(error.status(), error.code)
     if (wait_s := error.details.get("retryAfterSeconds")) is not None:
-        answer.headers.append((b"retry-after", b"%d" % wait_s))
-    return answer
+        response.headers.append((b"retry-after", b"%d" % wait_s))
+    return response
 
 
 def error_event(error: StatusError) -> bytes:
-    """Return the last line of a watch that fails."""
+    """Return the `ERROR` event that ends a failed watch."""
     return msgspec.json.encode({"type": "ERROR", "object": error.status()}) + b"\n"
 
 
-def with_warnings(answer: Answer, warnings: Iterable[str]) -> Answer:
-    """Add texts that clients show."""
-    answer.headers += warning_headers(warnings)
-    return answer
+def with_warnings(response: Response, warnings: Iterable[str]) -> Response:
+    """Add `Warning` headers to a response, and return it."""
+    response.headers += warning_headers(warnings)
+    return response
 
 
 def warning_headers(warnings: Iterable[str]) -> Headers:
-    """Return the headers of warnings. As in Kubernetes, they are cut if they are long together."""
+    """Return `Warning` headers. As in Kubernetes, they are truncated if their total is too long."""
     headers: Headers = []
-    texts, left = list(islice(warnings, _WARNINGS_MAX)), _WARNINGS_CHARACTERS_MAX
-    if sum(map(len, texts)) > left:
-        texts = [text[:_WARNING_CHARACTERS_MAX] for text in texts]
-    for warning in texts:
-        if left <= 0:
+    messages, remaining = list(islice(warnings, _WARNINGS_MAX)), _WARNINGS_CHARACTERS_MAX
+    if sum(map(len, messages)) > remaining:
+        messages = [message[:_WARNING_CHARACTERS_MAX] for message in messages]
+    for warning in messages:
+        if remaining <= 0:
             break
-        left -= len(warning)
-        text = warning.replace("\\", "\\\\").replace('"', '\\"')
-        if not text.isprintable():
-            text = "".join(mark if mark.isprintable() else "?" for mark in text)
-        headers.append((b"warning", f'299 - "{text}"'.encode()))
+        remaining -= len(warning)
+        escaped = warning.replace("\\", "\\\\").replace('"', '\\"')
+        if not escaped.isprintable():
+            escaped = "".join(
+                character if character.isprintable() else "?" for character in escaped
+            )
+        headers.append((b"warning", f'299 - "{escaped}"'.encode()))
     return headers
+
+
+def success_status() -> Object:
+    """Return the `Status` object of a successful request."""
+    return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
+
+
+def path_not_found() -> StatusError:
+    """Return the error for a URL that the API does not serve."""
+    return StatusError("NotFound", "the server could not find the requested resource")

@@ -1,4 +1,4 @@
-"""The ASGI application of the Kubernetes API: errors become answers, and watches stay open."""
+"""The ASGI application of the Kubernetes API: sends responses, maps errors, and audits."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import structlog
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Exhausted, Invalid, Unauthenticated, mapping_of
 from decube.parts.orchestrator.apiserver.answers import (
-    Answer,
-    Pieces,
-    Stream,
+    ChunkedResponse,
+    RawResponse,
+    Response,
     error_event,
-    refusal,
+    error_response,
     warning_headers,
 )
-from decube.parts.orchestrator.apiserver.incoming import Incoming
+from decube.parts.orchestrator.apiserver.incoming import ApiRequest
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.open_streams import OpenStreams
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from litestar.types import Scope as LitestarScope
 
     from decube.parts.orchestrator.apiserver.answers import Headers
-    from decube.parts.orchestrator.apiserver.auditing import Auditing, RequestAudit
-    from decube.parts.orchestrator.apiserver.routes import Routes
+    from decube.parts.orchestrator.apiserver.auditing import Auditor, RequestAudit
+    from decube.parts.orchestrator.apiserver.routes import Router
     from decube.serving.open_streams import Revocation
     from decube.serving.rest.streams import Drain
 
@@ -57,109 +57,111 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class KubernetesApi:
-    """Serves requests. `drain` ends the watches; `streams` has to run, and ends revoked ones."""
+    """The ASGI application. `drain` ends all watches; `streams.run` ends the revoked ones."""
 
-    def __init__(self, routes: Routes, auditing: Auditing, drain: Drain) -> None:
-        self._routes = routes
-        self._auditing = auditing
+    def __init__(self, router: Router, auditor: Auditor, drain: Drain) -> None:
+        self._router = router
+        self._auditor = auditor
         self._drain = drain
         self.metrics = RequestMetrics(_CLOCK)
         self.streams = OpenStreams(_CLOCK)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        began_s = _CLOCK.monotonic_s()
-        request = Incoming(scope, receive)
-        audit = self._auditing.begin(request, began_s)
+        started_s = _CLOCK.monotonic_s()
+        request = ApiRequest(scope, receive)
+        audit = self._auditor.begin(request, started_s)
         try:
-            answer = await self._answer(request, audit)
-            if isinstance(answer, Answer):
-                await _send_answer(answer, audit.respond(answer), scope, send)
+            response = await self._handle(request, audit)
+            if isinstance(response, Response):
+                await _send_response(response, audit.respond(response), scope, send)
                 if request.target is not None:
-                    self.metrics.count(request.target, answer.status, began_s)
+                    self.metrics.count(request.target, response.status, started_s)
                 return
             if request.target is not None:
-                running = self.metrics.running(request.target, _OK, began_s)
-                request.at_end.enter_context(running)
-            revocation = self.streams.add(self._routes.access.permit_of(request))
-            request.at_end.callback(revocation.cancel)
-            if isinstance(answer, Pieces) and answer.is_endless:
-                await self._send_endless(request, answer.content, revocation, audit.stream(send))
+                running = self.metrics.running(request.target, _OK, started_s)
+                request.cleanup.enter_context(running)
+            revocation = self.streams.add(self._router.access.permit_of(request))
+            request.cleanup.callback(revocation.cancel)
+            if isinstance(response, ChunkedResponse) and response.is_endless:
+                await self._send_watch(request, response.content, revocation, audit.stream(send))
             else:
-                observed = audit.stream(send, is_long_running=isinstance(answer, Stream))
-                await _send_long(answer, revocation, scope, observed)
+                observed = audit.stream(send, is_long_running=isinstance(response, RawResponse))
+                await _send_streamed(response, revocation, scope, observed)
             if revocation.done():
                 audit.reason = revocation.result().message
             if is_disconnected(cast("LitestarScope", scope)):
-                await _left(receive)
+                await _wait_for_disconnect(receive)
         finally:
             request.end()
             audit.end()
 
-    async def _answer(self, request: Incoming, audit: RequestAudit) -> Answer | Pieces | Stream:
+    async def _handle(
+        self, request: ApiRequest, audit: RequestAudit
+    ) -> Response | ChunkedResponse | RawResponse:
         try:
-            return await self._routes.answer(request)
+            return await self._router.route(request)
         except StatusError as error:
             failure = error
         except DecubeError as error:
-            failure = _translated(error)
+            failure = _status_error_of(error)
         except Exception:  # noqa: BLE001 - the root of all requests
             _log.exception("a request failed", path=request.path)
             failure = StatusError("InternalError", "the server could not serve the request")
         audit.reason = failure.message
-        return refusal(failure)
+        return error_response(failure)
 
-    async def _send_endless(
-        self, request: Incoming, lines: AsyncGenerator[bytes], revocation: Revocation, send: Send
+    async def _send_watch(
+        self, request: ApiRequest, lines: AsyncGenerator[bytes], revocation: Revocation, send: Send
     ) -> None:
-        """Send lines until the client leaves or loses its access, or the server stops."""
+        """Stream lines until the client disconnects or loses access, or the server shuts down."""
         await send({"type": _START, "status": _OK, "headers": [*_CHUNKED]})
         try:
             with until_stream_ends(cast("LitestarScope", request.scope), self._drain, revocation):
                 async with aclosing(lines):
-                    async for text in lines:
-                        if text:
-                            await send({"type": _BODY, "body": text, "more_body": True})
-                        del text  # an idle watch keeps nothing
+                    async for line in lines:
+                        if line:
+                            await send({"type": _BODY, "body": line, "more_body": True})
+                        del line  # An idle watch must not hold on to its last event.
         except Exception:  # noqa: BLE001 - the status has been sent
             _log.exception("a watch failed", path=request.path)
         is_revoked_watch = revocation.done() and request.target is not None
-        last = error_event(_revoked(revocation.result())) if is_revoked_watch else b""
+        last = error_event(_revocation_error(revocation.result())) if is_revoked_watch else b""
         await send({"type": _BODY, "body": last})
 
 
-async def _send_answer(answer: Answer, headers: Headers, scope: Scope, send: Send) -> None:
-    status, body = answer.status, answer.body
+async def _send_response(response: Response, headers: Headers, scope: Scope, send: Send) -> None:
+    status, body = response.status, response.body
     if not respond_in_one_write(cast("LitestarScope", scope), status, headers, body):
         await send({"type": _START, "status": status, "headers": headers})
         await send({"type": _BODY, "body": body})
 
 
-async def _send_long(
-    answer: Pieces | Stream, revocation: Revocation, scope: Scope, send: Send
+async def _send_streamed(
+    response: ChunkedResponse | RawResponse, revocation: Revocation, scope: Scope, send: Send
 ) -> None:
-    """Send a large list, or run a stream. If it fails or is revoked, close the connection."""
+    """Send a chunked or raw response. Abort the connection if it fails or access is revoked."""
     is_complete = False
     with interruptible() as end:
         revocation.add_done_callback(lambda _: end())
-        if isinstance(answer, Stream):
-            await answer.run(scope, send)
+        if isinstance(response, RawResponse):
+            await response.run(scope, send)
             return
-        headers = [*_CHUNKED, *warning_headers(answer.warnings)]
+        headers = [*_CHUNKED, *warning_headers(response.warnings)]
         await send({"type": _START, "status": _OK, "headers": headers})
-        is_complete = await _send_all(answer.content, scope, send)
+        is_complete = await _send_chunks(response.content, scope, send)
     if is_complete:
         await send({"type": _BODY, "body": b""})
     else:
         abort_connection(cast("LitestarScope", scope))
 
 
-async def _send_all(pieces: AsyncGenerator[bytes], scope: Scope, send: Send) -> bool:
-    """Send a long answer. Return whether it is complete."""
+async def _send_chunks(chunks: AsyncGenerator[bytes], scope: Scope, send: Send) -> bool:
+    """Send all chunks of a response. Return False if producing them failed."""
     try:
-        async with aclosing(pieces):
-            async for piece in pieces:
-                await send({"type": _BODY, "body": piece, "more_body": True})
+        async with aclosing(chunks):
+            async for chunk in chunks:
+                await send({"type": _BODY, "body": chunk, "more_body": True})
                 if is_disconnected(cast("LitestarScope", scope)):
                     return True
     except (StatusError, DecubeError) as error:
@@ -171,8 +173,8 @@ async def _send_all(pieces: AsyncGenerator[bytes], scope: Scope, send: Send) -> 
     return True
 
 
-def _translated(error: DecubeError) -> StatusError:
-    """Return the refusal for an error of the store."""
+def _status_error_of(error: DecubeError) -> StatusError:
+    """Convert an error of the store to a `StatusError`."""
     if isinstance(error, Invalid):
         return StatusError("BadRequest", error.message)
     if error.details.get("reason") == QUOTA:
@@ -186,15 +188,15 @@ def _translated(error: DecubeError) -> StatusError:
     )
 
 
-def _revoked(reason: DecubeError) -> StatusError:
-    """Return the refusal that ends a watch."""
+def _revocation_error(reason: DecubeError) -> StatusError:
+    """Return the error that ends a watch whose access was revoked."""
     if isinstance(reason, Unauthenticated):
         return StatusError("Unauthorized", reason.message)
     if isinstance(reason, Denied):
         return StatusError("Forbidden", reason.message)
-    return _translated(reason)
+    return _status_error_of(reason)
 
 
-async def _left(receive: Receive) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass

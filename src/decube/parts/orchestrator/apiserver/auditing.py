@@ -1,7 +1,7 @@
-"""Audit entries for the Kubernetes API, with the facts of kube-apiserver's audit events.
+"""Audit logging of the Kubernetes API, with the fields of kube-apiserver's audit events.
 
-Every request has an entry at its end. Watches and connections to pods have another one when their
-response starts.
+Every request is logged at the stage `response-complete`. Watches and connections to pods are also
+logged at `response-started`.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
     from decube.access.permissions import Verb
-    from decube.parts.orchestrator.apiserver.answers import Answer, Headers
-    from decube.parts.orchestrator.apiserver.incoming import Incoming
+    from decube.parts.orchestrator.apiserver.answers import Headers, Response
+    from decube.parts.orchestrator.apiserver.incoming import ApiRequest
     from decube.parts.orchestrator.apiserver.request_info import RequestInfo
 
     Send = Callable[[dict[str, Any]], Awaitable[None]]
@@ -40,39 +40,39 @@ _REQUEST_ID: Final = re.compile(r"[A-Za-z0-9._~+/=-]{1,128}")
 _NAME_LENGTH_MAX: Final = 256
 
 
-class Auditing:
-    """Audits requests while the audit log is on."""
+class Auditor:
+    """Starts the audit of each request. Without an audit log, nothing is recorded."""
 
     def __init__(self, guard: Guard) -> None:
         self._guard = guard
 
-    def begin(self, request: Incoming, began_s: float) -> RequestAudit:
-        """Return what collects the result of a request."""
-        return RequestAudit(self._guard.audit, request, began_s)
+    def begin(self, request: ApiRequest, started_s: float) -> RequestAudit:
+        """Return the audit context of a new request."""
+        return RequestAudit(self._guard.audit, request, started_s)
 
 
 class RequestAudit:
-    """The entries of one request. `reason` is why it failed, or why its stream was ended."""
+    """The audit context of one request. `reason` says why it failed or its stream was ended."""
 
     __slots__ = ("_began_s", "_body", "_id", "_log", "_request", "_status", "reason")
 
-    def __init__(self, log: AuditLog | None, request: Incoming, began_s: float) -> None:
+    def __init__(self, log: AuditLog | None, request: ApiRequest, started_s: float) -> None:
         self._log = log
         self._request = request
-        self._began_s = began_s
+        self._started_s = started_s
         self._id = "" if log is None else _request_id(request)
         self._status, self._body = _INTERNAL, b""
         self.reason = ""
 
-    def respond(self, answer: Answer) -> Headers:
-        """Keep a complete response, and return the headers to send with it."""
+    def respond(self, response: Response) -> Headers:
+        """Record a complete response, and return its headers with `Audit-Id` added."""
         if self._log is None:
-            return answer.headers
-        self._status, self._body = answer.status, answer.body
-        return [*answer.headers, (b"audit-id", self._id.encode())]
+            return response.headers
+        self._status, self._body = response.status, response.body
+        return [*response.headers, (b"audit-id", self._id.encode())]
 
     def stream(self, send: Send, *, is_long_running: bool = True) -> Send:
-        """Return a `send` that keeps the status, which for a connection comes from the agent."""
+        """Wrap `send` to record the status, which for a pod connection comes from the agent."""
         if self._log is None:
             return send
 
@@ -87,7 +87,7 @@ class RequestAudit:
         return observe
 
     def end(self) -> None:
-        """Write the last entry."""
+        """Log the stage `response-complete`."""
         self._record("response-complete")
 
     def _record(self, stage: Stage) -> None:
@@ -95,13 +95,13 @@ class RequestAudit:
         if log is None:
             return
         info = request_info(request.method, request.path, request.query)
-        wanted = _attributes_of(request, info)
+        attributes = _attributes_of(request, info)
         user = request.impersonator or request.user or ANONYMOUS
         is_allowed = self._status not in (_UNAUTHORIZED, _FORBIDDEN)
-        # Other paths issue credentials, and the policy knows secret contents only by resource.
+        # Bodies of non-resource URLs can hold credentials, which the audit policy cannot exclude.
         has_object = is_allowed and request.target is not None
-        has_request = has_object and log.has_request_body(user, wanted)
-        has_response = has_object and log.has_response_body(user, wanted)
+        has_request = has_object and log.has_request_body(user, attributes)
+        has_response = has_object and log.has_response_body(user, attributes)
         query = request.scope["query_string"].decode("latin-1")
         log.record(
             log.Entry(
@@ -113,11 +113,11 @@ class RequestAudit:
                 user_agent=request.header(b"user-agent"),
                 request_uri=f"{request.path}?{query}" if query else request.path,
                 api_version=info.version,
-                wanted=wanted,
+                wanted=attributes,
                 is_allowed=is_allowed,
                 status=self._status,
                 reason=self.reason,
-                duration_s=_CLOCK.monotonic_s() - self._began_s,
+                duration_s=_CLOCK.monotonic_s() - self._started_s,
                 stage=stage,
                 request_body=request.content if has_request else b"",
                 response_body=self._body if has_response else b"",
@@ -125,8 +125,8 @@ class RequestAudit:
         )
 
 
-def _attributes_of(request: Incoming, info: RequestInfo) -> Attributes:
-    """Return what a request did or tried."""
+def _attributes_of(request: ApiRequest, info: RequestInfo) -> Attributes:
+    """Return the verb, resource and name of a request, whether or not it was allowed."""
     options = request.write_options
     name = info.name or request.object_name or (options.created_name if options else "")
     name = (name or selected_name(info.verb, request.query))[:_NAME_LENGTH_MAX]
@@ -135,9 +135,9 @@ def _attributes_of(request: Incoming, info: RequestInfo) -> Attributes:
     return Attributes(permission, info.namespace, name, "" if resource else request.path)
 
 
-def _request_id(request: Incoming) -> str:
-    """Return the id that the client or the REST port chose, else a new one."""
-    given = request.header(b"audit-id") or request.header(b"x-request-id")
-    if _REQUEST_ID.fullmatch(given):
-        return given
+def _request_id(request: ApiRequest) -> str:
+    """Return the audit ID from the client's headers or the REST listener, or generate one."""
+    request_id = request.header(b"audit-id") or request.header(b"x-request-id")
+    if _REQUEST_ID.fullmatch(request_id):
+        return request_id
     return request.scope.get("state", {}).get(REQUEST_ID_KEY) or _IDS.request_id()

@@ -1,4 +1,4 @@
-"""Reads bodies in JSON, YAML and protobuf."""
+"""Content negotiation: decodes JSON, YAML and protobuf bodies, and parses `Accept`."""
 
 from __future__ import annotations
 
@@ -18,45 +18,45 @@ if TYPE_CHECKING:
     from decube.kit.yaml_values import RepeatedKey
     from decube.parts.orchestrator.model.metadata import Object
 
-PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
+_PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
 _JSON: Final = ("application/json", "", "*/*")
 _YAML: Final = "application/yaml"
-APPLY: Final = "application/apply-patch+yaml"
-# The bytes that weigh as much as a value of JSON.
+APPLY_PATCH: Final = "application/apply-patch+yaml"
+# How many bytes cost as much to decode as one JSON value, the unit of `kit.offload`.
 _PROTOBUF_BYTES: Final = 8
 _YAML_BYTES: Final = 8
 
 
-class Body:
-    """A body that was read. `faults` names the fields that it has twice.
+class RequestBody:
+    """A decoded request body. `strict_errors` reports its duplicate fields.
 
     `weight` estimates the work of applying it as a patch; see `kit.offload`.
     """
 
-    def __init__(self, value: Any, faults: list[str]) -> None:  # noqa: ANN401 - any JSON
+    def __init__(self, value: Any, strict_errors: list[str]) -> None:  # noqa: ANN401 - any JSON
         self.value = value
-        self.faults = faults
+        self.strict_errors = strict_errors
         self.weight = 0
 
     def object(self) -> Object:
-        """Return the object in the body. Raises `StatusError`."""
+        """Return the body, which must be a JSON object. Raises `StatusError`."""
         if not isinstance(self.value, dict):
             raise bad_request("the body is not an object")
         return self.value
 
 
-async def read_body(content: bytes, content_type: str) -> Body:
-    """Read a body, in a thread if it is large. Raises `StatusError`."""
-    media = content_type.partition(";")[0].strip().lower()
+async def decode_body(content: bytes, content_type: str) -> RequestBody:
+    """Decode a body by its content type, in a thread if it is large. Raises `StatusError`."""
+    media_type = content_type.partition(";")[0].strip().lower()
     if not content:
-        return Body({}, [])
+        return RequestBody({}, [])
     try:
-        if media == PROTOBUF:
+        if media_type == _PROTOBUF:
             weight = len(content) // _PROTOBUF_BYTES
-            return Body(await offload(weight, protobuf.decode, content), [])
-        if media in (_YAML, APPLY):
+            return RequestBody(await offload(weight, protobuf.decode, content), [])
+        if media_type in (_YAML, APPLY_PATCH):
             return await _read_yaml(content)
-        if media in _JSON or media.endswith("+json"):
+        if media_type in _JSON or media_type.endswith("+json"):
             return await _read_json(content)
     except KeyError as error:
         raise bad_request(f"no kind {error.args[0]} is registered") from error
@@ -67,46 +67,51 @@ async def read_body(content: bytes, content_type: str) -> Body:
     raise StatusError(
         "UnsupportedMediaType",
         "the body of the request was in an unknown format - accepted media types include: "
-        f"application/json, {_YAML}, {PROTOBUF}",
+        f"application/json, {_YAML}, {_PROTOBUF}",
     )
 
 
-def patch_weight(body: Body) -> int:
-    """Return the weight of a body as a change of an object. Copies can multiply its size."""
+def patch_weight(body: RequestBody) -> int:
+    """Estimate the work of applying a body as a patch. JSON Patch `copy` can multiply its size."""
     operations = body.value if isinstance(body.value, list) and body.weight < LARGE else ()
-    has_copy = any(isinstance(step, dict) and step.get("op") == "copy" for step in operations)
+    has_copy = any(
+        isinstance(operation, dict) and operation.get("op") == "copy" for operation in operations
+    )
     return body.weight + LARGE * has_copy
 
 
-async def _read_yaml(content: bytes) -> Body:
-    """Decode YAML. Most clients send it in the form of JSON, which is read faster."""
-    # Also if a limit of JSON is exceeded: that can be punctuation in the texts of YAML.
+async def _read_yaml(content: bytes) -> RequestBody:
+    """Decode YAML. Most clients actually send JSON, which is tried first because it is faster."""
+    # Fall back even if a JSON limit is exceeded: brackets in YAML strings may have counted.
     with suppress(ValueError):
-        if content.lstrip().startswith(b"{") and not (body := await _read_json(content)).faults:
+        if (
+            content.lstrip().startswith(b"{")
+            and not (body := await _read_json(content)).strict_errors
+        ):
             return body
-    # Aliases can make the smallest text a large one.
+    # Always offload: YAML aliases can expand a tiny document to a large one.
     return await offload(LARGE + len(content) // _YAML_BYTES, _decode_yaml, content)
 
 
-def _decode_yaml(content: bytes) -> Body:
+def _decode_yaml(content: bytes) -> RequestBody:
     from decube.kit.manifest_yaml import KUBECTL  # noqa: PLC0415 - few need it
     from decube.kit.yaml_documents import parse_documents  # noqa: PLC0415
 
-    repeated: list[RepeatedKey] = []
-    documents = parse_documents(decode(content), KUBECTL, repeated=repeated, is_request=True)
+    duplicates: list[RepeatedKey] = []
+    documents = parse_documents(decode(content), KUBECTL, repeated=duplicates, is_request=True)
     if len(documents) > 1:
         raise ValueError("it has several documents")
-    faults = [f'line {key.line}: key "{key.name}" already set in map' for key in repeated]
-    body = Body(documents[0] if documents else None, faults)
+    strict_errors = [f'line {key.line}: key "{key.name}" already set in map' for key in duplicates]
+    body = RequestBody(documents[0] if documents else None, strict_errors)
     encoded = msgspec.json.encode(body.value)
     check_limits(encoded)
     body.weight = weigh(encoded)
     return body
 
 
-async def _read_json(content: bytes) -> Body:
+async def _read_json(content: bytes) -> RequestBody:
     weight = weigh(content)
-    value, repeated = await offload(weight, decode_json, content)
-    body = Body(value, [f'duplicate field "{path}"' for path in repeated])
+    value, duplicates = await offload(weight, decode_json, content)
+    body = RequestBody(value, [f'duplicate field "{path}"' for path in duplicates])
     body.weight = weight
     return body

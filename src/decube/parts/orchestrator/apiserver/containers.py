@@ -1,4 +1,7 @@
-"""Serves what only the node of a pod has: logs, `exec`, `attach`, port-forward and its ports."""
+"""The subresources that a pod's agent serves: `log`, `exec`, `attach`, `portforward`, `proxy`.
+
+Also the endpoints that agents call, since they open all connections (see `links`).
+"""
 
 from __future__ import annotations
 
@@ -7,28 +10,30 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
 from decube.access.users import ADMINISTRATORS
-from decube.parts.orchestrator.apiserver.answers import Pieces, Stream
-from decube.parts.orchestrator.apiserver.links import pass_on
-from decube.parts.orchestrator.apiserver.proxying import Proxy, proxied_path
+from decube.parts.orchestrator.apiserver.answers import ChunkedResponse, RawResponse, path_not_found
+from decube.parts.orchestrator.apiserver.links import pod_reference, relay_response
+from decube.parts.orchestrator.apiserver.proxying import ProxyHandler, proxied_path
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.nodes import is_simulated
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from decube.access.users import User
-    from decube.parts.orchestrator.apiserver.incoming import Incoming
-    from decube.parts.orchestrator.apiserver.links import Links
+    from decube.parts.orchestrator.apiserver.incoming import ApiRequest
+    from decube.parts.orchestrator.apiserver.links import AgentLinks
     from decube.parts.orchestrator.apiserver.request import Target
+    from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.policies.following import PolicyAddresses
     from decube.parts.orchestrator.registry.service import Registry
 
-ROOT: Final = "/decube/v1/agents/"
-PARTS: Final = frozenset({"attach", "exec", "log", "portforward", "proxy"})
+AGENTS_PATH: Final = "/decube/v1/agents/"
+STREAMING_SUBRESOURCES: Final = frozenset({"attach", "exec", "log", "portforward", "proxy"})
 
-_PASSED: Final = (
+_FORWARDED_HEADERS: Final = (
     "origin",
     "sec-websocket-extensions",
     "sec-websocket-key",
@@ -36,88 +41,92 @@ _PASSED: Final = (
     "sec-websocket-version",
     "x-stream-protocol-version",
 )
-"""The headers that decide how client and runtime talk."""
-_STREAMS: Final = ("stdin", "stdout", "stderr", "tty")
+"""The headers that negotiate the streaming protocol between the client and the runtime."""
+_STREAM_OPTIONS: Final = ("stdin", "stdout", "stderr", "tty")
 _PULL_FAILURES: Final = {
     "ErrImagePull": "image can't be pulled",
     "ImagePullBackOff": "trying and failing to pull image",
 }
 
 
-class Containers:
-    """Connects clients with the agents of their pods, and answers the agents."""
+class PodStreamHandler:
+    """Connects clients to the agents of their pods."""
 
-    def __init__(self, resources: Registry, addresses: PolicyAddresses, links: Links) -> None:
-        self._resources = resources
+    def __init__(self, registry: Registry, addresses: PolicyAddresses, links: AgentLinks) -> None:
+        self._registry = registry
         self._addresses = addresses
         self._links = links
-        self._proxy = Proxy(resources, self._links)
+        self._proxy = ProxyHandler(registry, self._links)
 
-    async def answer(self, target: Target, request: Incoming) -> Stream:
-        """Answer a client. Raises `StatusError`."""
+    async def handle(self, target: Target, request: ApiRequest) -> RawResponse:
+        """Admit a client's request, and relay it to the pod's agent. Raises `StatusError`."""
         if target.subresource != "log":
-            client = WriteOptions(user=request.user, subresource=target.subresource)
-            sent = _options_of(target, request)
-            await self._resources.admit_connect(target.kind, target.place, sent, client)
+            options = WriteOptions(user=request.user, subresource=target.subresource)
+            connect_options = _connect_options(target, request)
+            await self._registry.admit_connect(target.kind, target.key, connect_options, options)
         if target.subresource == "proxy":
-            return await self._proxy.answer(target, request)
-        pod = await self._resources.get(target.kind, *target.place)
+            return await self._proxy.handle(target, request)
+        pod = await self._registry.get(target.kind, *target.key)
         node = pod.get("spec", {}).get("nodeName", "")
         if not node:
             raise bad_request(f"pod {target.name} does not have a host assigned")
-        await self._refuse_simulated(node, target)
+        await self._reject_simulated_node(node, target)
         container = _container_of(pod, target, request)
         if target.subresource == "log" and request.query.get("previous") != "true":
-            _refuse_waiting(pod, container)
-        headers = {name: values for name in _PASSED if (values := request.headers(name.encode()))}
+            _reject_never_started(pod, container)
+        headers = {
+            name: values
+            for name in _FORWARDED_HEADERS
+            if (values := request.headers(name.encode()))
+        }
         task: dict[str, Any] = {
             "kind": target.subresource,
             "method": request.method,
-            "pod": {name: pod["metadata"][name] for name in ("namespace", "name", "uid")},
+            "pod": pod_reference(pod),
             "container": container,
             "query": request.scope["query_string"].decode("latin-1"),
             "headers": headers,
         }
         link = await self._links.open(node, task)
-        return Stream(partial(pass_on, link))
+        return RawResponse(partial(relay_response, link))
 
-    async def _refuse_simulated(self, name: str, target: Target) -> None:
-        """Say why a pod has no containers, if its node is simulated. Raises `StatusError`."""
+    async def _reject_simulated_node(self, name: str, target: Target) -> None:
+        """Raise `StatusError` if a node is simulated, because it runs no containers."""
         try:
-            node = await self._resources.get(NODES, "", name)
+            node = await self._registry.get(NODES, "", name)
         except StatusError:
-            return  # its agent can still be connected
+            return  # The agent of a deleted node may still be connected.
         if is_simulated(node):
-            text = (
+            message = (
                 f"{target.subresource} is not available: pod {target.name} is on the simulated "
                 f"node {name}, which runs no containers"
             )
-            raise StatusError("ServiceUnavailable", text)
+            raise StatusError("ServiceUnavailable", message)
 
-    async def serve_agent(self, user: User, request: Incoming) -> Pieces | Stream:
-        """Answer an agent. Raises `StatusError`.
+    async def handle_agent(self, user: User, request: ApiRequest) -> ChunkedResponse | RawResponse:
+        """Serve a request from the agent of a node. Raises `StatusError`.
 
-        GET  NODE/tasks              what clients want from its pods
-        POST NODE/links/ID           the connection for a task
-        GET  NODE/policy-addresses   the addresses that the policies of its pods mean
+        GET  NODE/tasks              a stream of clients' requests for the node's pods
+        POST NODE/links/ID           the connection that serves one task
+        GET  NODE/policy-addresses   the pod IPs that its NetworkPolicies select
         """
-        node, _, rest = request.path.removeprefix(ROOT).partition("/")
+        node, _, rest = request.path.removeprefix(AGENTS_PATH).partition("/")
         if (not node or node_of(user) != node) and ADMINISTRATORS not in user.groups:
             raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
         if (request.method, rest) == ("GET", "tasks"):
-            return Pieces(self._links.tasks(node), is_endless=True)
+            return ChunkedResponse(self._links.tasks(node), is_endless=True)
         if (request.method, rest) == ("GET", "policy-addresses"):
-            return Pieces(self._addresses.lines(node), is_endless=True)
+            return ChunkedResponse(self._addresses.lines(node), is_endless=True)
         kind, _, link_id = rest.partition("/")
         if (request.method, kind) == ("POST", "links"):
-            return Stream(partial(self._links.serve, link_id))
-        raise StatusError("NotFound", "the server could not find the requested resource")
+            return RawResponse(partial(self._links.serve, link_id))
+        raise path_not_found()
 
 
-def _options_of(target: Target, request: Incoming) -> Object:
-    """Return the parameters of a connection as webhooks and policies get them."""
+def _connect_options(target: Target, request: ApiRequest) -> Object:
+    """Return the options object, such as `PodExecOptions`, that admission sees for CONNECT."""
     query = request.query
-    options: Object = {name: True for name in _STREAMS if query.flag(name)}
+    options: Object = {name: True for name in _STREAM_OPTIONS if query.flag(name)}
     if target.subresource == "proxy":
         options = {"path": proxied_path(request)}
     elif query.get("container"):
@@ -132,32 +141,34 @@ def _options_of(target: Target, request: Incoming) -> Object:
     }
 
 
-def _container_of(pod: Object, target: Target, request: Incoming) -> str:
-    """Return the container that a client means. Raises `StatusError`."""
+def _container_of(pod: Pod, target: Target, request: ApiRequest) -> str:
+    """Return the container named in the query, or the pod's only one. Raises `StatusError`."""
     if target.subresource == "portforward":
         return ""
     spec = pod["spec"]
-    names = [one["name"] for one in spec.get("containers") or ()]
-    others = (*spec.get("initContainers", ()), *spec.get("ephemeralContainers", ()))
+    names = [container["name"] for container in spec.get("containers") or ()]
+    other_containers = (*spec.get("initContainers", ()), *spec.get("ephemeralContainers", ()))
     name = request.query.get("container", "")
     if not name and len(names) > 1:
-        text = f"a container name must be specified for pod {target.name}, choose one of: "
-        raise bad_request(f"{text}[{' '.join(names)}]")
-    if name and name not in (*names, *(one["name"] for one in others)):
+        message = f"a container name must be specified for pod {target.name}, choose one of: "
+        raise bad_request(f"{message}[{' '.join(names)}]")
+    if name and name not in (*names, *(container["name"] for container in other_containers)):
         raise bad_request(f"container {name} is not valid for pod {target.name}")
     return name or next(iter(names), "")
 
 
-def _refuse_waiting(pod: Object, container: str) -> None:
-    """Say why a container that never ran has no log. Raises `StatusError`."""
-    status = pod.get("status", {})
-    kinds = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
-    for one in (one for kind in kinds for one in status.get(kind) or ()):
-        waiting = one.get("state", {}).get("waiting")
-        if one["name"] == container and waiting and not one.get("lastState"):
+def _reject_never_started(pod: Pod, container: str) -> None:
+    """Raise `StatusError` if a container is waiting for its first start, so it has no log."""
+    pod_status = pod.get("status", {})
+    for status in (
+        *(pod_status.get("containerStatuses") or ()),
+        *(pod_status.get("initContainerStatuses") or ()),
+        *(pod_status.get("ephemeralContainerStatuses") or ()),
+    ):
+        waiting = status.get("state", {}).get("waiting")
+        if status["name"] == container and waiting and not status.get("lastState"):
             reason = waiting.get("reason", "")
-            name = pod["metadata"]["name"]
             raise bad_request(
-                f'container "{container}" in pod "{name}" is waiting to start: '
+                f'container "{container}" in pod "{name_of(pod)}" is waiting to start: '
                 f"{_PULL_FAILURES.get(reason, reason)}"
             )

@@ -1,6 +1,6 @@
-"""The OpenAPI documents of custom kinds, one for each version of a group.
+"""Generates the OpenAPI v3 documents of custom resources, one per group version.
 
-kubectl reads from them how it can write objects, and `kubectl explain` the descriptions.
+kubectl reads the supported patch types from them, and `kubectl explain` the descriptions.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
-_META: Final = "io.k8s.apimachinery.pkg.apis.meta.v1."
-_SHARED_FROM: Final = "apis_scheduling.k8s.io_v1.json.gz"
-"""The smallest document of built-in kinds."""
+_META_V1: Final = "io.k8s.apimachinery.pkg.apis.meta.v1."
+_META_SOURCE_FILE: Final = "apis_scheduling.k8s.io_v1.json.gz"
+"""The smallest built-in document, from which the `meta/v1` schemas are copied."""
 _METADATA: Final = {
-    "allOf": [{"$ref": f"#/components/schemas/{_META}ObjectMeta"}],
+    "allOf": [{"$ref": f"#/components/schemas/{_META_V1}ObjectMeta"}],
     "description": "Standard object's metadata.",
 }
-_PATCHES: Final = (
+_PATCH_TYPES: Final = (
     "application/apply-patch+yaml",
     "application/json-patch+json",
     "application/merge-patch+json",
@@ -42,35 +42,35 @@ _PARAMETERS: Final = {
     "post": ("dryRun", "fieldManager", "fieldValidation"),
     "put": ("dryRun", "fieldManager", "fieldValidation"),
 }
-_TEXTS: Final = {
+_TYPE_META_DESCRIPTIONS: Final = {
     "apiVersion": "APIVersion defines the versioned schema of this representation of an object.",
     "kind": "Kind is a string value representing the REST resource this object represents.",
 }
 
 
 def custom_hashes(catalogue: Catalogue) -> dict[str, str]:
-    """Return the hash of each document by its path, such as `apis/example.com/v1`."""
-    found: dict[str, Any] = {}
+    """Return the hash of each document, by its path such as `apis/example.com/v1`."""
+    digests: dict[str, Any] = {}
     for kind in catalogue:
         if kind.custom is not None:
-            digest = found.setdefault(f"apis/{kind.api_version}", hashlib.sha256())
+            digest = digests.setdefault(f"apis/{kind.api_version}", hashlib.sha256())
             digest.update(f"{kind.kind} {kind.custom.schema_digest}".encode())
-    return {path: digest.hexdigest() for path, digest in found.items()}
+    return {path: digest.hexdigest() for path, digest in digests.items()}
 
 
 def custom_schemas(catalogue: Catalogue) -> dict[str, Any]:
-    """Return the schemas of all custom kinds, and those that they refer to."""
-    own = {_name(kind): _schema(kind) for kind in catalogue if kind.custom is not None}
-    return {**_shared(), **own} if own else {}
+    """Return the schemas of all custom kinds, and the `meta/v1` schemas that they refer to."""
+    schemas = {_schema_name(kind): _schema(kind) for kind in catalogue if kind.custom is not None}
+    return {**_meta_schemas(), **schemas} if schemas else {}
 
 
 def custom_document(catalogue: Catalogue, path: str) -> dict[str, Any]:
-    """Return the document with this path."""
+    """Return the OpenAPI v3 document of one group version, such as `apis/example.com/v1`."""
     kinds = [kind for kind in catalogue if f"apis/{kind.api_version}" == path and kind.custom]
-    schemas = {**_shared()}
+    schemas = {**_meta_schemas()}
     paths: dict[str, Any] = {}
     for kind in kinds:
-        schemas[_name(kind)] = _schema(kind)
+        schemas[_schema_name(kind)] = _schema(kind)
         paths |= _paths(kind)
     return {
         "openapi": "3.0.0",
@@ -81,59 +81,65 @@ def custom_document(catalogue: Catalogue, path: str) -> dict[str, Any]:
 
 
 def _schema(kind: ResourceKind) -> dict[str, Any]:
-    """Return the schema of the objects."""
+    """Return the schema of a custom kind, with `apiVersion`, `kind` and `metadata` added."""
     custom = kind.custom
     source = compiled_schema(custom).root.source if custom is not None else {}
-    identity = {name: {"type": "string", "description": text} for name, text in _TEXTS.items()}
-    fields = {**source.get("properties", {}), **identity, "metadata": _METADATA}
-    about = {"x-kubernetes-group-version-kind": [_identity(kind)]}
-    return {**source, "type": "object", "properties": fields, **about}
+    type_meta = {
+        name: {"type": "string", "description": description}
+        for name, description in _TYPE_META_DESCRIPTIONS.items()
+    }
+    fields = {**source.get("properties", {}), **type_meta, "metadata": _METADATA}
+    extension = {"x-kubernetes-group-version-kind": [_group_version_kind(kind)]}
+    return {**source, "type": "object", "properties": fields, **extension}
 
 
 def _paths(kind: ResourceKind) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Return the URLs of a kind with their methods."""
+    """Yield each URL of a kind with its operations."""
     root = f"/apis/{kind.api_version}"
     scope = "/namespaces/{namespace}" if kind.is_namespaced else ""
     if scope:
         yield f"{root}/{kind.resource}", {"get": _operation(kind, "list")}
-    content = f"{root}{scope}/{kind.resource}"
-    yield content, {"get": _operation(kind, "list"), "post": _operation(kind, "post")}
-    for part in ("", *(f"/{name}" for name in kind.subresources)):
-        methods = ("get", "put", "patch") if part else ("get", "put", "patch", "delete")
-        yield f"{content}/{{name}}{part}", {name: _operation(kind, name) for name in methods}
+    collection = f"{root}{scope}/{kind.resource}"
+    yield collection, {"get": _operation(kind, "list"), "post": _operation(kind, "post")}
+    for subresource in ("", *(f"/{name}" for name in kind.subresources)):
+        methods = ("get", "put", "patch") if subresource else ("get", "put", "patch", "delete")
+        yield (
+            f"{collection}/{{name}}{subresource}",
+            {name: _operation(kind, name) for name in methods},
+        )
 
 
 def _operation(kind: ResourceKind, method: str) -> dict[str, Any]:
-    """Return what a method of an URL takes and answers."""
+    """Return the OpenAPI operation for one method on a kind."""
     names: Iterable[str] = _PARAMETERS[method]
-    body = {"schema": {"$ref": f"#/components/schemas/{_name(kind)}"}}
-    found = {
+    body = {"schema": {"$ref": f"#/components/schemas/{_schema_name(kind)}"}}
+    operation = {
         "parameters": [
             {"name": name, "in": "query", "schema": {"type": "string"}} for name in names
         ],
         "responses": {"200": {"description": "OK", "content": {"application/json": body}}},
         "x-kubernetes-action": method,
-        "x-kubernetes-group-version-kind": _identity(kind),
+        "x-kubernetes-group-version-kind": _group_version_kind(kind),
     }
     if method == "patch":
-        found["requestBody"] = {"content": {name: {"schema": {}} for name in _PATCHES}}
+        operation["requestBody"] = {"content": {name: {"schema": {}} for name in _PATCH_TYPES}}
     elif method in ("post", "put"):
-        found["requestBody"] = {"content": {"application/json": body}}
-    return found
+        operation["requestBody"] = {"content": {"application/json": body}}
+    return operation
 
 
-def _identity(kind: ResourceKind) -> dict[str, str]:
+def _group_version_kind(kind: ResourceKind) -> dict[str, str]:
     return {"group": kind.group, "version": kind.version, "kind": kind.kind}
 
 
-def _name(kind: ResourceKind) -> str:
-    """Return the name of a schema: `com.example.v1.Widget`."""
+def _schema_name(kind: ResourceKind) -> str:
+    """Return the name of a kind's schema, such as `com.example.v1.Widget`."""
     return ".".join([*reversed(kind.group.split(".")), kind.version, kind.kind])
 
 
 @cache
-def _shared() -> dict[str, Any]:
-    """Return the schemas of metadata, which are in all documents."""
-    content = files(schema).joinpath("openapi", _SHARED_FROM).read_bytes()
+def _meta_schemas() -> dict[str, Any]:
+    """Return the `meta/v1` schemas, such as `ObjectMeta`, which every document includes."""
+    content = files(schema).joinpath("openapi", _META_SOURCE_FILE).read_bytes()
     schemas = msgspec.json.decode(gzip.decompress(content))["components"]["schemas"]
-    return {name: one for name, one in schemas.items() if name.startswith(_META)}
+    return {name: definition for name, definition in schemas.items() if name.startswith(_META_V1)}

@@ -1,4 +1,4 @@
-"""Deletes objects as requests want it: one, or all that a list would have."""
+"""Handles `delete`, `deletecollection` and the subresource `pods/eviction`."""
 
 from __future__ import annotations
 
@@ -6,25 +6,31 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.answers import Answer, Pieces, json_answer
-from decube.parts.orchestrator.apiserver.lists import list_answer
-from decube.parts.orchestrator.apiserver.parameters import check_delete_options
+from decube.parts.orchestrator.apiserver.answers import (
+    ChunkedResponse,
+    Response,
+    json_response,
+    success_status,
+)
+from decube.parts.orchestrator.apiserver.lists import list_response
+from decube.parts.orchestrator.apiserver.parameters import is_dry_run, validate_delete_options
 from decube.parts.orchestrator.apiserver.reading import list_query
-from decube.parts.orchestrator.apiserver.writing import is_dry_run
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import parse_delete_options
 from decube.parts.orchestrator.registry.storage.listing import Listing
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.bodies import Body
-    from decube.parts.orchestrator.apiserver.incoming import Incoming
+    from decube.parts.orchestrator.apiserver.bodies import RequestBody
+    from decube.parts.orchestrator.apiserver.incoming import ApiRequest
     from decube.parts.orchestrator.apiserver.request import Query, Target
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
-_RETURNED: Final = frozenset(
+_RETURN_DELETED_OBJECT: Final = frozenset(
     {
         "csidrivers.storage.k8s.io",
         "csinodes.storage.k8s.io",
@@ -41,50 +47,49 @@ _RETURNED: Final = frozenset(
         "volumeattributesclasses.storage.k8s.io",
     }
 )
-"""The kinds whose deletion returns the object, which clients with strict types expect."""
+"""Resources whose deletion returns the object instead of a `Status`, as typed clients expect."""
+_CREATED: Final = 201
 
 
-class Deletions:
-    """Serves requests that delete objects."""
+class DeleteHandler:
+    """Deletes single objects and collections."""
 
-    def __init__(self, store: Store, resources: Registry, clock: Clock) -> None:
+    def __init__(self, store: Store, registry: Registry, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._resources = resources
+        self._registry = registry
 
-    async def answer(
-        self, target: Target, request: Incoming, body: Body, client: WriteOptions
-    ) -> Answer | Pieces:
-        """Serve a request. Raises `StatusError`."""
-        options = _options(request.query, body)
+    async def handle(
+        self, target: Target, request: ApiRequest, body: RequestBody, write_options: WriteOptions
+    ) -> Response | ChunkedResponse:
+        """Serve a `delete` or `deletecollection` request. Raises `StatusError`."""
+        options = _delete_options_of(request.query, body)
         if target.verb == "deletecollection":
-            return await self._delete_all(target, request, options, client)
+            return await self._delete_collection(target, request, options, write_options)
         kind = target.kind
-        item, is_gone = await self._resources.delete(kind, *target.place, options, client)
-        if not is_gone or kind.group_resource in _RETURNED:
-            return json_answer(item)
+        deleted, is_gone = await self._registry.delete(kind, *target.key, options, write_options)
+        if not is_gone or kind.group_resource in _RETURN_DELETED_OBJECT:
+            return json_response(deleted)
         details = {
             "name": target.name,
             "group": target.kind.group,
             "kind": target.kind.resource,
-            "uid": item["metadata"]["uid"],
+            "uid": deleted["metadata"]["uid"],
         }
-        return json_answer(
-            {
-                "kind": "Status",
-                "apiVersion": "v1",
-                "metadata": {},
-                "status": "Success",
-                "details": {name: value for name, value in details.items() if value},
-            }
-        )
+        details = {name: value for name, value in details.items() if value}
+        return json_response({**success_status(), "details": details})
 
-    async def _delete_all(
-        self, target: Target, request: Incoming, options: DeleteOptions, client: WriteOptions
-    ) -> Answer | Pieces:
-        """Delete what a list with the same query has, and answer with that list.
+    async def _delete_collection(
+        self,
+        target: Target,
+        request: ApiRequest,
+        options: DeleteOptions,
+        write_options: WriteOptions,
+    ) -> Response | ChunkedResponse:
+        """Delete the objects that a list with the same query returns, and respond with that list.
 
-        The objects are read again for the answer: thousands of them would need too much memory.
+        The response reads them again at the old revision: keeping thousands would need too much
+        memory.
         """
         kind, query = target.kind, list_query(target, request.query)
         listing = Listing(self._store, kind, query)
@@ -95,28 +100,58 @@ class Deletions:
                 listing.unreadable.clear()
             for key in keys:
                 try:
-                    await self._resources.delete(kind, *kind.parse_key(key), options, client)
+                    await self._registry.delete(kind, *kind.parse_key(key), options, write_options)
                 except StatusError as error:
                     if error.reason != "NotFound":
                         raise
-        before = msgspec.structs.replace(query, revision=listing.revision)
-        deleted = Listing(self._store, kind, before)
-        return await list_answer(kind, deleted, request, self._clock.now())
+        at_list_revision = msgspec.structs.replace(query, revision=listing.revision)
+        deleted = Listing(self._store, kind, at_list_revision)
+        return await list_response(kind, deleted, request, self._clock.now())
 
 
-def _options(query: Query, body: Body) -> DeleteOptions:
-    """Read the options of a deletion in its body and URL. Raises `StatusError`."""
-    try:
-        options = parse_delete_options(body.object())
-    except msgspec.ValidationError as error:
-        raise bad_request(f"the options of the deletion cannot be read: {error}") from error
+class EvictionHandler:
+    """Serves `pods/eviction`, which `kubectl drain` uses."""
+
+    def __init__(self, store: Store, registry: Registry, clock: Clock) -> None:
+        self._store = store
+        self._registry = registry
+        self._clock = clock
+
+    async def handle(
+        self, target: Target, eviction: Object, write_options: WriteOptions
+    ) -> Response:
+        """Evict a pod if its PodDisruptionBudget allows it. Raises `StatusError`."""
+        options = _decode_delete_options(eviction.get("deleteOptions") or {})
+        pod = await self._registry.get(target.kind, *target.key)
+        metadata = {
+            **(eviction.get("metadata") or {}),
+            "namespace": target.namespace,
+            "name": target.name,
+        }
+        await self._registry.admit_subresource(
+            target.kind, {**eviction, "metadata": metadata}, write_options
+        )
+        await evict(self._store, self._registry, self._clock, pod, options)
+        return json_response({**success_status(), "code": _CREATED}, _CREATED)
+
+
+def _delete_options_of(query: Query, body: RequestBody) -> DeleteOptions:
+    """Parse and validate the `DeleteOptions` in the body and query. Raises `StatusError`."""
+    options = _decode_delete_options(body.object())
     if "gracePeriodSeconds" in query:
-        options.grace_period_seconds = query.number("gracePeriodSeconds")
+        options.grace_period_seconds = query.integer("gracePeriodSeconds")
     options.propagation_policy = query.get("propagationPolicy", options.propagation_policy)
     if "orphanDependents" in query:
         options.orphan_dependents = query.flag("orphanDependents")
-    check_delete_options(options)
+    validate_delete_options(options)
     if query.get("dryRun"):
         options.dry_run.append(query["dryRun"])
     is_dry_run(options.dry_run)
     return options
+
+
+def _decode_delete_options(sent: Object) -> DeleteOptions:
+    try:
+        return parse_delete_options(sent)
+    except msgspec.ValidationError as error:
+        raise bad_request(f"the options of the deletion cannot be read: {error}") from error

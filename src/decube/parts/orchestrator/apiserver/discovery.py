@@ -1,10 +1,10 @@
-"""Tells clients which kinds the API serves, in the new and in the old form."""
+"""API discovery at `/api` and `/apis`, in both the aggregated and the legacy format."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.apiserver.answers import Answer, json_answer
+from decube.parts.orchestrator.apiserver.answers import Response, json_response
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -12,31 +12,33 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
-_NAMES_MAX: Final = 2
-"""A group and a version."""
+_SEGMENTS_MAX: Final = 2
+"""The path segments after `/apis`: a group and a version."""
 _AGGREGATED: Final = "as=APIGroupDiscoveryList"
-_CONTENT_TYPE: Final = b"application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+_AGGREGATED_CONTENT_TYPE: Final = (
+    b"application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+)
 
 
-class Discovery:
-    """Answers `/api`, `/apis` and what is directly below."""
+class DiscoveryHandler:
+    """Lists the groups, versions and resources that the API serves."""
 
     def __init__(self, catalogue: Catalogue) -> None:
         self._catalogue = catalogue
 
-    def answer(self, path: str, accept: str) -> Answer | None:
-        """Return the answer for a path, None if it is another one."""
-        root, *names = path.strip("/").split("/")
-        if root not in ("api", "apis") or len(names) > _NAMES_MAX:
+    def handle(self, path: str, accept: str) -> Response | None:
+        """Return the discovery document at a path, or None if there is none."""
+        root, *segments = path.strip("/").split("/")
+        if root not in ("api", "apis") or len(segments) > _SEGMENTS_MAX:
             return None
-        if not names and _AGGREGATED in accept and "v=v2;" in f"{accept};":
-            return self._aggregated(is_core=root == "api")
+        if not segments and _AGGREGATED in accept and "v=v2;" in f"{accept};":
+            return self._aggregated_response(is_core=root == "api")
         if root == "api":
-            names = ["", *names]
-        match names:
+            segments = ["", *segments]
+        match segments:
             case [""]:
                 addresses: list[Any] = []  # clients keep the address that they use
-                return json_answer(
+                return json_response(
                     {
                         "kind": "APIVersions",
                         "versions": ["v1"],
@@ -45,15 +47,15 @@ class Discovery:
                 )
             case []:
                 groups = [self._group(name) for name in self._catalogue.versions() if name]
-                return json_answer({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
+                return json_response({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
             case [group]:
-                return self._one_group(group)
-        return self._resources(*names) if len(names) == _NAMES_MAX else None
+                return self._group_response(group)
+        return self._resource_list_response(*segments) if len(segments) == _SEGMENTS_MAX else None
 
-    def _one_group(self, name: str) -> Answer | None:
+    def _group_response(self, name: str) -> Response | None:
         if name not in self._catalogue.versions():
             return None
-        return json_answer({"kind": "APIGroup", "apiVersion": "v1", **self._group(name)})
+        return json_response({"kind": "APIGroup", "apiVersion": "v1", **self._group(name)})
 
     def _kinds(self, group: str, version: str) -> list[ResourceKind]:
         return [kind for kind in self._catalogue if (kind.group, kind.version) == (group, version)]
@@ -65,21 +67,21 @@ class Discovery:
         ]
         return {"name": name, "versions": versions, "preferredVersion": versions[0]}
 
-    def _resources(self, group: str, version: str) -> Answer | None:
+    def _resource_list_response(self, group: str, version: str) -> Response | None:
         kinds = self._kinds(group, version)
         if not kinds:
             return None
-        lines = [line for kind in kinds for line in _old_lines(kind)]
-        return json_answer(
+        resources = [resource for kind in kinds for resource in _legacy_resources(kind)]
+        return json_response(
             {
                 "kind": "APIResourceList",
                 "apiVersion": "v1",
                 "groupVersion": kinds[0].api_version,
-                "resources": lines,
+                "resources": resources,
             }
         )
 
-    def _aggregated(self, *, is_core: bool) -> Answer:
+    def _aggregated_response(self, *, is_core: bool) -> Response:
         items = [
             {
                 "metadata": {"name": group} if group else {},
@@ -87,7 +89,9 @@ class Discovery:
                     {
                         "version": version,
                         "freshness": "Current",
-                        "resources": [_line(kind) for kind in self._kinds(group, version)],
+                        "resources": [
+                            _aggregated_resource(kind) for kind in self._kinds(group, version)
+                        ],
                     }
                     for version in versions
                 ],
@@ -95,7 +99,7 @@ class Discovery:
             for group, versions in self._catalogue.versions().items()
             if bool(group) is not is_core
         ]
-        answer = json_answer(
+        response = json_response(
             {
                 "kind": "APIGroupDiscoveryList",
                 "apiVersion": "apidiscovery.k8s.io/v2",
@@ -103,10 +107,10 @@ class Discovery:
                 "items": items,
             }
         )
-        return Answer(200, answer.body, _CONTENT_TYPE)
+        return Response(200, response.body, _AGGREGATED_CONTENT_TYPE)
 
 
-def _line(kind: ResourceKind) -> dict[str, Any]:
+def _aggregated_resource(kind: ResourceKind) -> dict[str, Any]:
     return {
         "resource": kind.resource,
         "responseKind": {"group": kind.group, "version": kind.version, "kind": kind.kind},
@@ -117,19 +121,23 @@ def _line(kind: ResourceKind) -> dict[str, Any]:
         "categories": kind.categories,
         "subresources": [
             {
-                "subresource": part.name,
+                "subresource": subresource.name,
                 "responseKind": dict(
-                    zip(("group", "version"), _split(part.api_version), strict=True),
-                    kind=part.kind,
+                    zip(
+                        ("group", "version"),
+                        _split_api_version(subresource.api_version),
+                        strict=True,
+                    ),
+                    kind=subresource.kind,
                 ),
-                "verbs": part.verbs,
+                "verbs": subresource.verbs,
             }
-            for part in kind.subresources.values()
+            for subresource in kind.subresources.values()
         ],
     }
 
 
-def _old_lines(kind: ResourceKind) -> Iterable[dict[str, Any]]:
+def _legacy_resources(kind: ResourceKind) -> Iterable[dict[str, Any]]:
     yield {
         "name": kind.resource,
         "singularName": kind.singular,
@@ -139,19 +147,23 @@ def _old_lines(kind: ResourceKind) -> Iterable[dict[str, Any]]:
         "shortNames": kind.short_names,
         "categories": kind.categories,
     }
-    for part in kind.subresources.values():
-        group, version = _split(part.api_version)
-        other = {} if part.api_version == kind.api_version else {"group": group, "version": version}
+    for subresource in kind.subresources.values():
+        group, version = _split_api_version(subresource.api_version)
+        group_version = (
+            {}
+            if subresource.api_version == kind.api_version
+            else {"group": group, "version": version}
+        )
         yield {
-            "name": f"{kind.resource}/{part.name}",
+            "name": f"{kind.resource}/{subresource.name}",
             "singularName": "",
             "namespaced": kind.is_namespaced,
-            "kind": part.kind,
-            "verbs": part.verbs,
-            **other,
+            "kind": subresource.kind,
+            "verbs": subresource.verbs,
+            **group_version,
         }
 
 
-def _split(api_version: str) -> tuple[str, str]:
+def _split_api_version(api_version: str) -> tuple[str, str]:
     group, _, version = api_version.rpartition("/")
     return group, version

@@ -1,10 +1,10 @@
-"""Writes pods with containers for the flat API, as the equivalent Kubernetes requests would.
+"""Applies the flat API's writes to pods with containers, as equivalent Kubernetes requests.
 
     labels, annotations   update pods
     node_name             create pods/binding
     status                update pods/status
 
-These are separate writes. A change of several kinds first runs all of them as a dry run, so that a
+These are separate writes. A patch that needs several runs them all as a dry run first, so that a
 rejection changes nothing.
 """
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.model.pod_writes import PodPatch, PodReference
-    from decube.parts.orchestrator.apiserver.access import Access
+    from decube.parts.orchestrator.apiserver.access import AccessControl
     from decube.parts.orchestrator.model.errors import Reason
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
@@ -46,29 +46,31 @@ _ERRORS: Final[Mapping[Reason, type[DecubeError]]] = {
 class FlatPodWriter:
     """The `PodWriter` of the pods part. Its methods raise `DecubeError`."""
 
-    def __init__(self, access: Access, resources: Registry, feeds: WatchCaches) -> None:
+    def __init__(
+        self, access: AccessControl, registry: Registry, watch_caches: WatchCaches
+    ) -> None:
         self._access = access
-        self._resources = resources
-        self._feeds = feeds
+        self._registry = registry
+        self._watch_caches = watch_caches
 
     def check_record_name(self, namespace: str, name: str) -> None:
-        """Keep records from the names of a StatefulSet's pods. Other workloads generate theirs."""
+        """Reject a record that would take the name of a StatefulSet's pod, which is predictable."""
         owner, _, ordinal = name.rpartition("-")
         if not (ordinal.isdecimal() and owner.isascii() and namespace.isascii()):
             return
-        if self._feeds.of(STATEFUL_SETS).cache.get(STATEFUL_SETS.key(namespace, owner)):
-            text = f"the name {name} is reserved for the StatefulSet {owner}: choose another"
-            raise Invalid(text, field="name")
+        if self._watch_caches.of(STATEFUL_SETS).cache.get(STATEFUL_SETS.key(namespace, owner)):
+            message = f"the name {name} is reserved for the StatefulSet {owner}: choose another"
+            raise Invalid(message, field="name")
 
     async def update(self, user: User, pod: PodReference, patch: PodPatch) -> None:
         """Change the fields of a pod that differ from a patch."""
         with _translated_errors():
-            self._access.check(user, Target(PODS, "update", pod.namespace, pod.name))
-            current = await self._resources.get(PODS, pod.namespace, pod.name)
-            check_preconditions(PODS, current, _conditional(pod))
+            self._access.authorize(user, Target(PODS, "update", pod.namespace, pod.name))
+            current = await self._registry.get(PODS, pod.namespace, pod.name)
+            check_preconditions(PODS, current, _preconditions_of(pod))
             targets = _targets_of(current, pod, patch)
             for target in targets:
-                self._access.check(user, target)
+                self._access.authorize(user, target)
             for target in targets if len(targets) > 1 else ():
                 await self._write(target, pod, patch, _options(user, target, is_dry_run=True))
             for target in targets:
@@ -80,9 +82,9 @@ class FlatPodWriter:
         target = Target(PODS, "delete", pod.namespace, pod.name)
         try:
             with _translated_errors():
-                self._access.check(user, target)
+                self._access.authorize(user, target)
                 options = _options(user, target)
-                await self._resources.delete(PODS, *target.place, _conditional(pod), options)
+                await self._registry.delete(PODS, *target.key, _preconditions_of(pod), options)
         except NotFound:
             return False
         return True
@@ -97,25 +99,25 @@ class FlatPodWriter:
                 "metadata": {
                     "namespace": pod.namespace,
                     "name": pod.name,
-                    **_conditional(pod).preconditions,
+                    **_preconditions_of(pod).preconditions,
                 },
                 "target": {"apiVersion": "v1", "kind": "Node", "name": patch.node_name},
             }
-            await self._resources.admit_subresource(PODS, binding, options)
-            await self._resources.bind(target.place, binding, options)
+            await self._registry.admit_subresource(PODS, binding, options)
+            await self._registry.bind(target.key, binding, options)
             return
 
-        def change(item: Object) -> Object:
-            check_preconditions(PODS, item, _conditional(pod))
+        def change(stored: Object) -> Object:
+            check_preconditions(PODS, stored, _preconditions_of(pod))
             if target.subresource == "status":
-                return {**item, "status": {**item["status"], "phase": patch.phase}}
-            return {**item, "metadata": item["metadata"] | _metadata_of(patch)}
+                return {**stored, "status": {**stored["status"], "phase": patch.phase}}
+            return {**stored, "metadata": stored["metadata"] | _metadata_of(patch)}
 
-        await self._resources.update(PODS, target.place, change, options)
+        await self._registry.update(PODS, target.key, change, options)
 
 
 def _targets_of(current: Object, pod: PodReference, patch: PodPatch) -> list[Target]:
-    """Return the requests that a patch needs. Raises `Invalid`."""
+    """Return the Kubernetes requests that a patch translates to. Raises `Invalid`."""
     update = Target(PODS, "update", pod.namespace, pod.name)
     targets = []
     if any(current["metadata"].get(key, {}) != value for key, value in _metadata_of(patch).items()):
@@ -123,13 +125,13 @@ def _targets_of(current: Object, pod: PodReference, patch: PodPatch) -> list[Tar
     node = current["spec"].get("nodeName", "")
     if patch.node_name not in (None, node):
         if node:
-            text = f'pod {pod.name} is bound to node "{node}": replace the pod to move it'
-            raise Invalid(text, field="node_name")
+            message = f'pod {pod.name} is bound to node "{node}": replace the pod to move it'
+            raise Invalid(message, field="node_name")
         targets.append(update._replace(verb="create", subresource="binding"))
     if patch.phase not in (None, current["status"].get("phase")):
         if patch.phase not in PHASES:
-            text = f"the status of a pod with containers is one of {', '.join(PHASES)}"
-            raise Invalid(text, field="status")
+            message = f"the status of a pod with containers is one of {', '.join(PHASES)}"
+            raise Invalid(message, field="status")
         targets.append(update._replace(subresource="status"))
     return targets
 
@@ -139,9 +141,11 @@ def _metadata_of(patch: PodPatch) -> Object:
     return {key: dict(value) for key, value in maps.items() if value is not None}
 
 
-def _conditional(pod: PodReference) -> DeleteOptions:
+def _preconditions_of(pod: PodReference) -> DeleteOptions:
     preconditions = {"uid": pod.uid, "resourceVersion": pod.resource_version}
-    return DeleteOptions(preconditions={key: text for key, text in preconditions.items() if text})
+    return DeleteOptions(
+        preconditions={key: value for key, value in preconditions.items() if value}
+    )
 
 
 def _options(user: User, target: Target, *, is_dry_run: bool = False) -> WriteOptions:
@@ -152,7 +156,7 @@ def _options(user: User, target: Target, *, is_dry_run: bool = False) -> WriteOp
 
 @contextmanager
 def _translated_errors() -> Iterator[None]:
-    """Raise the refusals of the Kubernetes API as the errors of the flat APIs."""
+    """Convert a `StatusError` to the matching `DecubeError` of the flat API."""
     try:
         yield
     except StatusError as error:

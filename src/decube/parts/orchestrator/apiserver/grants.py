@@ -1,7 +1,7 @@
-"""Users can write only roles and bindings that grant what they may do themselves.
+"""Prevents privilege escalation: users may only grant permissions that they hold themselves.
 
-The verb `escalate` on a role allows any rules in it, and `bind` allows bindings to it. The role of
-a binding is read from the store, because charts create both right after each other.
+The verb `escalate` on a role allows any rules in it, and `bind` allows bindings to it. A binding's
+role is read from the store instead of the cache, because charts create both in quick succession.
 """
 
 from __future__ import annotations
@@ -31,76 +31,91 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 
-_OF_DELETION: Final = ("finalizers", "managedFields", "ownerReferences", "resourceVersion")
-_NAMED_MAX: Final = 20
+_GARBAGE_COLLECTION_FIELDS: Final = (
+    "finalizers",
+    "managedFields",
+    "ownerReferences",
+    "resourceVersion",
+)
+_LISTED_RULES_MAX: Final = 20
 
 
-class Grants:
-    """Checks the writes of users who are not administrators."""
+class EscalationCheck:
+    """Checks the RBAC writes of users outside `system:masters`, like `ConfirmNoEscalation`."""
 
-    def __init__(self, guard: AlwaysOn, resources: Registry, known: Listers) -> None:
+    def __init__(self, guard: AlwaysOn, registry: Registry, listers: Listers) -> None:
         self._guard = guard
-        self._resources = resources
-        self._known = known
+        self._registry = registry
+        self._listers = listers
 
-    async def check(self, user: User, item: Object, before: Object | None) -> None:
-        """Check a valid role or binding, `before` which is the stored one. Raises `Refused`."""
-        if before is not None and _essence(item) == _essence(before):
+    async def authorize(self, user: User, obj: Object, old: Object | None) -> None:
+        """Authorize writing a role or binding in place of `old`. Raises `StatusError`."""
+        if old is not None and _without_garbage_collection_fields(
+            obj
+        ) == _without_garbage_collection_fields(old):
             return
-        kind, metadata = kind_of(item["apiVersion"], item["kind"]), item["metadata"]
+        kind, metadata = kind_of(obj["apiVersion"], obj["kind"]), obj["metadata"]
         name, namespace = metadata["name"], metadata.get("namespace", "")
-        own = RuleSet(self._guard.rules_of(user, namespace))
-        if reference := item.get("roleRef"):
-            roles = kind_of(kind.api_version, reference["kind"])
-            binding = Permission("bind", roles.resource, GROUP)
-            if own.allows(Attributes(binding, name=reference["name"])):
+        held = RuleSet(self._guard.rules_of(user, namespace))
+        if reference := obj.get("roleRef"):
+            role_kind = kind_of(kind.api_version, reference["kind"])
+            bind = Permission("bind", role_kind.resource, GROUP)
+            if held.allows(Attributes(bind, name=reference["name"])):
                 return
-            role = await self._resources.get(roles, namespace, reference["name"])
-            others = await self._known.all(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
-            granted = _rules(aggregated_rules(role, others))
-        elif own.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
+            role = await self._registry.get(role_kind, namespace, reference["name"])
+            cluster_roles = (
+                await self._listers.all(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
+            )
+            granted = _parse_rules(aggregated_rules(role, cluster_roles))
+        elif held.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
             return
         else:
-            granted = _rules(item.get("rules"))
-            is_collecting = any(AGGREGATION_RULE in one for one in (item, before or {}))
-            if is_collecting and not all(map(own.allows, actions(EVERYTHING))):
-                text = "must have cluster-admin privileges to use the aggregationRule"
-                raise forbidden(kind, name, text)
+            granted = _parse_rules(obj.get("rules"))
+            is_aggregated = any(AGGREGATION_RULE in version for version in (obj, old or {}))
+            if is_aggregated and not all(map(held.allows, actions(EVERYTHING))):
+                message = "must have cluster-admin privileges to use the aggregationRule"
+                raise forbidden(kind, name, message)
         try:
-            missing = missing_actions(own, granted)
+            missing = missing_actions(held, granted)
         except Denied as error:
             raise forbidden(kind, name, error.message) from error
-        _check_held(kind, name, user, missing)
+        _reject_missing_permissions(kind, name, user, missing)
 
 
-def _rules(found: list[Object] | None) -> list[Rule]:
-    return msgspec.convert(found or [], list[Rule])
+def _parse_rules(rules: list[Object] | None) -> list[Rule]:
+    return msgspec.convert(rules or [], list[Rule])
 
 
-def _essence(item: Object) -> Object:
-    """Return an object without what garbage collection changes."""
-    metadata = {name: one for name, one in item["metadata"].items() if name not in _OF_DELETION}
-    return {**item, "metadata": metadata}
+def _without_garbage_collection_fields(obj: Object) -> Object:
+    """Return an object without the metadata that the garbage collector changes."""
+    metadata = {
+        name: value
+        for name, value in obj["metadata"].items()
+        if name not in _GARBAGE_COLLECTION_FIELDS
+    }
+    return {**obj, "metadata": metadata}
 
 
-def _check_held(kind: ResourceKind, name: str, user: User, missing: Iterable[Attributes]) -> None:
-    """Refuse actions that a user lacks, in Kubernetes' words. Raises `Refused`."""
+def _reject_missing_permissions(
+    kind: ResourceKind, name: str, user: User, missing: Iterable[Attributes]
+) -> None:
+    """Raise `StatusError`, in Kubernetes' words, if any permissions are `missing`."""
     verbs: defaultdict[str, dict[str, None]] = defaultdict(dict)
     for action in missing:
-        wanted = action.permission
-        about = f"APIGroups:{shown([wanted.group])}, Resources:{shown([wanted.resource])}"
+        permission = action.permission
+        scope = f"APIGroups:{shown([permission.group])}, Resources:{shown([permission.resource])}"
         if action.path:
-            about = f"NonResourceURLs:{shown([action.path])}"
+            scope = f"NonResourceURLs:{shown([action.path])}"
         elif action.name:
-            about += f", ResourceNames:{shown([action.name])}"
-        verbs[about][wanted.verb] = None
+            scope += f", ResourceNames:{shown([action.name])}"
+        verbs[scope][permission.verb] = None
     if verbs:
-        lines = sorted(f"{{{about}, Verbs:{_listed(found)}}}" for about, found in verbs.items())
-        title = (
+        lines = sorted(f"{{{scope}, Verbs:{_listed(names)}}}" for scope, names in verbs.items())
+        heading = (
             f'user "{user.name}" (groups={_listed(user.groups)}) is attempting to grant RBAC '
             "permissions not currently held:"
         )
-        raise forbidden(kind, name, "\n".join((title, *lines[:_NAMED_MAX])))
+        raise forbidden(kind, name, "\n".join((heading, *lines[:_LISTED_RULES_MAX])))
 
 
 def _listed(names: Iterable[str]) -> str:

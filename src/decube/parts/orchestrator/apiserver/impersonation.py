@@ -1,4 +1,4 @@
-"""The user for whom a request is sent: `kubectl --as`. Each of its properties needs permission."""
+"""User impersonation, as with `kubectl --as`. Each impersonated attribute needs permission."""
 
 from __future__ import annotations
 
@@ -14,15 +14,17 @@ from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
-    from decube.parts.orchestrator.apiserver.incoming import Incoming
+    from decube.parts.orchestrator.apiserver.incoming import ApiRequest
 
-HEADERS: Final = frozenset({b"impersonate-user", b"impersonate-group", b"impersonate-uid"})
+IMPERSONATION_HEADERS: Final = frozenset(
+    {b"impersonate-user", b"impersonate-group", b"impersonate-uid"}
+)
 _EXTRA: Final = b"impersonate-extra-"
 _GROUP: Final = "authentication.k8s.io"
 
 
-def impersonated(guard: Guard, user: User, request: Incoming) -> User:
-    """Return the user for whom another one acts. Raises `StatusError`."""
+def impersonated_user(guard: Guard, user: User, request: ApiRequest) -> User:
+    """Authorize the `Impersonate-*` headers, and return their user. Raises `StatusError`."""
     name, uid = request.header(b"impersonate-user"), request.header(b"impersonate-uid")
     if not name:
         raise bad_request("groups and ids can be impersonated only together with a user")
@@ -32,17 +34,19 @@ def impersonated(guard: Guard, user: User, request: Incoming) -> User:
         for field, _ in request.scope["headers"]
         if field.startswith(_EXTRA)
     }
-    wanted = [_action("groups", group) for group in groups]
-    wanted += [_action("uids", uid, _GROUP)] if uid else []
-    wanted += [_action(f"userextras/{key}", value, _GROUP) for key in extra for value in extra[key]]
+    actions = [_action("groups", group) for group in groups]
+    actions += [_action("uids", uid, _GROUP)] if uid else []
+    actions += [
+        _action(f"userextras/{key}", value, _GROUP) for key in extra for value in extra[key]
+    ]
     namespace, _, account = name.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
     if name.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and account and ":" not in account:
-        wanted.insert(0, _action("serviceaccounts", account, namespace=namespace))
+        actions.insert(0, _action("serviceaccounts", account, namespace=namespace))
         groups = groups or groups_of_account(namespace)
     else:
-        wanted.insert(0, _action("users", name))
-    for action in wanted:
-        _check(guard, user, action)
+        actions.insert(0, _action("users", name))
+    for action in actions:
+        _authorize(guard, user, action)
     if name == ANONYMOUS.name or UNAUTHENTICATED in groups:
         groups = tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
     else:
@@ -54,11 +58,15 @@ def _action(resource: str, name: str, group: str = "", namespace: str = "") -> A
     return Attributes(Permission("impersonate", resource, group), namespace, name)
 
 
-def _check(guard: Guard, user: User, action: Attributes) -> None:
+def _authorize(guard: Guard, user: User, action: Attributes) -> None:
     try:
         guard.check(user, action)
     except (Denied, Unauthenticated) as error:
-        wanted = action.permission
-        title = f"{wanted.resource.partition('/')[0]}.{wanted.group}".removesuffix(".")
-        text = f'{title} "{action.name}" is forbidden: {denial_message(user.name, action)}'
-        raise StatusError("Forbidden", text) from error
+        permission = action.permission
+        group_resource = f"{permission.resource.partition('/')[0]}.{permission.group}".removesuffix(
+            "."
+        )
+        message = (
+            f'{group_resource} "{action.name}" is forbidden: {denial_message(user.name, action)}'
+        )
+        raise StatusError("Forbidden", message) from error

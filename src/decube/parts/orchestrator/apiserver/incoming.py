@@ -1,11 +1,11 @@
-"""A request as it arrived."""
+"""An HTTP request to the Kubernetes API: its headers, query and body, and its per-request state."""
 
 from __future__ import annotations
 
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.apiserver.request import query_of
+from decube.parts.orchestrator.apiserver.request import Target, parse_query
 from decube.parts.orchestrator.model.errors import StatusError
 
 if TYPE_CHECKING:
@@ -20,41 +20,41 @@ if TYPE_CHECKING:
 _BODY_BYTES_MAX: Final = 3 * 1024 * 1024
 
 
-class Incoming:
-    """A request. `body` reads the rest of it."""
+class ApiRequest:
+    """A request, with the state that authentication and routing attach to it."""
 
     def __init__(self, scope: dict[str, Any], receive: Receive) -> None:
         self.scope = scope
         self.method: str = scope["method"]
         self.path = scope["raw_path"].decode("latin-1").partition("?")[0]
-        self.query = query_of(scope["query_string"])
+        self.query = parse_query(scope["query_string"])
         self.user: User | None = None
-        """The user whose permissions apply, once that is known."""
+        """The effective user, set by authentication."""
         self.impersonator: User | None = None
         """The authenticated user, if it impersonates `user`."""
         self.object_name = ""
         """The name of the object for the audit log, if the path lacks it."""
         self.target: Target | None = None
-        """What the request is about, once its user is known."""
+        """The resource and verb, set after authentication. None for a non-resource URL."""
         self.write_options: WriteOptions | None = None
         self.content = b""
         """The body of a write, once it was read."""
-        # The last one of each name.
-        self._fields = dict(scope["headers"])
-        self._at_end: ExitStack | None = None
+        # Holds only the last value of a repeated header.
+        self._headers_by_name = dict(scope["headers"])
+        self._cleanup: ExitStack | None = None
         self._receive = receive
 
     @property
-    def at_end(self) -> ExitStack:
-        """What ends when the answer has been sent. Most requests have nothing."""
-        if self._at_end is None:
-            self._at_end = ExitStack()
-        return self._at_end
+    def cleanup(self) -> ExitStack:
+        """The callbacks to run once the response is sent. Lazy, since most requests have none."""
+        if self._cleanup is None:
+            self._cleanup = ExitStack()
+        return self._cleanup
 
     def end(self) -> None:
-        """End what `at_end` has."""
-        if self._at_end is not None:
-            self._at_end.close()
+        """Run the `cleanup` callbacks."""
+        if self._cleanup is not None:
+            self._cleanup.close()
 
     @property
     def address(self) -> str:
@@ -63,15 +63,15 @@ class Incoming:
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     def header(self, name: bytes) -> str:
-        """Return the value of a header field, "" without it."""
-        if len(self._fields) < len(self.scope["headers"]):
+        """Return the value of a header, with repeated ones joined by commas, or ""."""
+        if len(self._headers_by_name) < len(self.scope["headers"]):
             return ", ".join(self.headers(name))
-        value: bytes = self._fields.get(name, b"")
+        value: bytes = self._headers_by_name.get(name, b"")
         return value.decode("latin-1")
 
-    def has_any(self, names: frozenset[bytes]) -> bool:
-        """Return whether the request has one of these header fields."""
-        return not names.isdisjoint(self._fields)
+    def has_any_header(self, names: frozenset[bytes]) -> bool:
+        """Return whether the request has any of these headers."""
+        return not names.isdisjoint(self._headers_by_name)
 
     def headers(self, name: bytes) -> list[str]:
         """Return all values of a header field."""
@@ -79,17 +79,17 @@ class Incoming:
 
     @property
     def user_name(self) -> str:
-        """The name of the user, "" before it is known."""
+        """The name of the effective user, "" before authentication."""
         return self.user.name if self.user is not None else ""
 
     async def body(self) -> bytes:
-        """Return the body. Raises `StatusError`."""
+        """Read the whole body. Raises `StatusError` if it exceeds 3 MiB."""
         content = bytearray()
         while True:
             message = await self._receive()
             content += message.get("body", b"")
             if len(content) > _BODY_BYTES_MAX:
-                text = f"the body has more than {_BODY_BYTES_MAX} bytes"
-                raise StatusError("RequestEntityTooLarge", text)
+                detail = f"the body has more than {_BODY_BYTES_MAX} bytes"
+                raise StatusError("RequestEntityTooLarge", detail)
             if not message.get("more_body"):
                 return bytes(content)

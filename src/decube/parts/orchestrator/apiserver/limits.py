@@ -1,4 +1,4 @@
-"""Limits of the requests that run at the same time, in total and for each user."""
+"""Limits on concurrent lists and watches, in total and per user."""
 
 from __future__ import annotations
 
@@ -14,34 +14,36 @@ if TYPE_CHECKING:
 _RETRY_S: Final = 1
 
 
-class Limits(NamedTuple):
-    """The numbers of requests that may run."""
+class InFlightLimits(NamedTuple):
+    """The maximum numbers of concurrent lists and watches."""
 
     lists: int = 200
-    lists_of_user: int = 100
+    lists_per_user: int = 100
     watches: int = 16_000
-    watches_of_user: int = 12_000
+    watches_per_user: int = 12_000
 
 
-LIMITS: Final = Limits()
+DEFAULT_LIMITS: Final = InFlightLimits()
 
 
-class Limit:
-    """Counts running requests of one sort, such as "lists"."""
+class InFlightLimiter:
+    """Limits concurrent requests of one type. `label`, such as "lists", names it in errors."""
 
-    def __init__(self, sort: str, running_max: int, of_user_max: int) -> None:
-        self._sort = sort
+    def __init__(self, label: str, running_max: int, per_user_max: int) -> None:
+        self._label = label
         self._running_max = running_max
-        self._of_user_max = of_user_max
+        self._per_user_max = per_user_max
         self._running: Counter[str] = Counter()
 
     @contextmanager
     def running(self, user: str) -> Iterator[None]:
-        """Count a user's request during the block. Raises `StatusError` above a limit."""
+        """Count a user's request while the block runs. Raises `StatusError` at a limit."""
         if self._running.total() >= self._running_max:
-            raise self._refusal(f"the server runs {self._running_max} {self._sort}")
-        if self._running[user] >= self._of_user_max:
-            raise self._refusal(f'the user "{user}" runs {self._of_user_max} {self._sort}')
+            raise self._too_many_requests(f"the server runs {self._running_max} {self._label}")
+        if self._running[user] >= self._per_user_max:
+            raise self._too_many_requests(
+                f'the user "{user}" runs {self._per_user_max} {self._label}'
+            )
         self._running[user] += 1
         try:
             yield
@@ -51,6 +53,6 @@ class Limit:
                 del self._running[user]
 
     @staticmethod
-    def _refusal(state: str) -> StatusError:
-        text = f"too many requests: {state}, which is the limit; try again later"
-        return StatusError("TooManyRequests", text, retryAfterSeconds=_RETRY_S)
+    def _too_many_requests(state: str) -> StatusError:
+        message = f"too many requests: {state}, which is the limit; try again later"
+        return StatusError("TooManyRequests", message, retryAfterSeconds=_RETRY_S)

@@ -1,8 +1,8 @@
-"""Connections that agents open for logs, `exec`, port-forward and webhooks.
+"""Reverse connections from agents, for logs, `exec`, port-forward, proxies and webhooks.
 
-Nodes need no open port. An agent keeps one request open, on which it gets tasks. For each task it
-opens a connection of its own, which begins with a line of JSON: the status and headers for the
-client. The bytes after it pass in both directions as they are.
+Nodes need no open port. Each agent keeps one request open, on which it receives tasks. For each
+task it opens a new connection, the link, which starts with a line of JSON: the status and headers
+of the client's response. After that line, bytes are relayed in both directions.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.serving.rest.transport.connection import (
     abort_connection,
     on_disconnect,
@@ -27,51 +28,52 @@ if TYPE_CHECKING:
     from litestar.types import Scope as LitestarScope
 
     from decube.kit.ids import Ids
+    from decube.parts.orchestrator.model.api import Pod
 
     Scope = dict[str, Any]
     Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 _SWITCHING: Final = 101
 _OPEN_S_MAX: Final = 10.0
-_ALIVE_S: Final = 15.0
+_KEEPALIVE_S: Final = 15.0
 _TASKS_MAX: Final = 100
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
 
 
-class Head(NamedTuple):
-    """How the answer to the client begins."""
+class ResponseHead(NamedTuple):
+    """The status and headers that the agent chose for the client's response."""
 
     status: int
     headers: list[tuple[str, str]]
 
 
-class Link:
-    """One connection of an agent."""
+class AgentLink:
+    """The connection that an agent opened for one task."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
         self._received = take_over_connection(cast("LitestarScope", scope))
         self._send = send
-        self._rest = b""
-        self.is_over = asyncio.Event()
+        self._buffer = b""
+        self.closed = asyncio.Event()
 
-    async def head(self) -> Head:
-        """Return how the answer begins. Raises `StatusError` if the agent has gone."""
-        while b"\n" not in self._rest:
-            piece = await self._received.get()
-            if not piece:
+    async def head(self) -> ResponseHead:
+        """Read the response head. Raises `StatusError` if the agent disconnects first."""
+        while b"\n" not in self._buffer:
+            chunk = await self._received.get()
+            if not chunk:
                 raise StatusError(
                     "ServiceUnavailable", "the agent of the node has closed the stream"
                 )
-            self._rest += piece
-        line, _, self._rest = self._rest.partition(b"\n")
-        return msgspec.json.decode(line, type=Head)
+            self._buffer += chunk
+        line, _, self._buffer = self._buffer.partition(b"\n")
+        return msgspec.json.decode(line, type=ResponseHead)
 
     async def read(self) -> bytes:
-        """Return the next bytes, b"" at the end."""
-        if self._rest:
-            rest, self._rest = self._rest, b""
-            return rest
+        """Return the next bytes from the agent, b"" at the end of the stream."""
+        if self._buffer:
+            buffered, self._buffer = self._buffer, b""
+            return buffered
         return await self._received.get()
 
     async def write(self, data: bytes) -> None:
@@ -79,21 +81,21 @@ class Link:
         await self._send({"type": _BODY, "body": data, "more_body": True})
 
     def close(self) -> None:
-        """End the connection."""
-        self.is_over.set()
+        """Close the link, which ends the agent's request."""
+        self.closed.set()
 
 
-class Links:
-    """The agents that are connected to this server."""
+class AgentLinks:
+    """Sends tasks to the agents that are connected to this server, and accepts their links."""
 
     def __init__(self, ids: Ids) -> None:
         self._ids = ids
         self._agents: defaultdict[str, list[asyncio.Queue[bytes]]] = defaultdict(list)
-        """The open requests of each agent, the latest last."""
-        self._wanted: dict[str, asyncio.Future[Link]] = {}
+        """The task queue of each open request, by node, newest last."""
+        self._pending: dict[str, asyncio.Future[AgentLink]] = {}
 
     async def tasks(self, node: str) -> AsyncGenerator[bytes]:
-        """Yield the tasks of an agent as lines. An empty one shows that the server is alive."""
+        """Yield a node's tasks as JSON lines, with empty lines as keepalives."""
         queue: asyncio.Queue[bytes] = asyncio.Queue(_TASKS_MAX)
         self._agents[node].append(queue)
         try:
@@ -101,7 +103,7 @@ class Links:
             while True:
                 line = b"\n"
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_ALIVE_S):
+                    async with asyncio.timeout(_KEEPALIVE_S):
                         line = await queue.get()
                 yield line
         finally:
@@ -109,48 +111,48 @@ class Links:
             if not self._agents[node]:
                 del self._agents[node]
 
-    async def open(self, node: str, task: dict[str, Any]) -> Link:
-        """Let an agent begin a task, and return its connection. Raises `StatusError`."""
+    async def open(self, node: str, task: dict[str, Any]) -> AgentLink:
+        """Send a task to a node's agent, and wait for its link. Raises `StatusError`."""
         queues = self._agents.get(node)
         if not queues or (queue := queues[-1]).full():
-            text = f'the agent of node "{node}" is not connected to this server'
-            raise StatusError("ServiceUnavailable", text)
+            message = f'the agent of node "{node}" is not connected to this server'
+            raise StatusError("ServiceUnavailable", message)
         link_id = self._ids.uid()
-        wanted: asyncio.Future[Link] = asyncio.get_running_loop().create_future()
-        self._wanted[link_id] = wanted
+        pending: asyncio.Future[AgentLink] = asyncio.get_running_loop().create_future()
+        self._pending[link_id] = pending
         queue.put_nowait(msgspec.json.encode({"id": link_id, **task}) + b"\n")
         try:
             async with asyncio.timeout(_OPEN_S_MAX):
-                return await wanted
+                return await pending
         except TimeoutError as error:
-            text = f'the agent of node "{node}" did not answer in time'
-            raise StatusError("ServiceUnavailable", text) from error
+            message = f'the agent of node "{node}" did not answer in time'
+            raise StatusError("ServiceUnavailable", message) from error
         except asyncio.CancelledError:
-            if wanted.done() and not wanted.cancelled():
-                wanted.result().close()
+            if pending.done() and not pending.cancelled():
+                pending.result().close()
             raise
         finally:
-            del self._wanted[link_id]
+            del self._pending[link_id]
 
     async def serve(self, link_id: str, scope: Scope, send: Send) -> None:
-        """Serve the connection of an agent until the client of its task has gone."""
-        wanted = self._wanted.get(link_id)
-        if wanted is None or wanted.done():
+        """Accept the link that an agent opens for a task, and hold it until it is closed."""
+        pending = self._pending.get(link_id)
+        if pending is None or pending.done():
             await send({"type": _START, "status": 404, "headers": [(b"content-length", b"0")]})
             await send({"type": _BODY, "body": b""})
             return
-        link = Link(scope, send)
+        link = AgentLink(scope, send)
         on_disconnect(cast("LitestarScope", scope), link.close)
         headers = [(b"connection", b"Upgrade"), (b"upgrade", b"decube")]
         await send({"type": _START, "status": _SWITCHING, "headers": headers})
-        if not wanted.done():
-            wanted.set_result(link)
-            await link.is_over.wait()
+        if not pending.done():
+            pending.set_result(link)
+            await link.closed.wait()
         abort_connection(cast("LitestarScope", scope))
 
 
-async def pass_on(link: Link, scope: Scope, send: Send) -> None:
-    """Pass the answer of an agent to a client, and with `101` also what the client sends."""
+async def relay_response(link: AgentLink, scope: Scope, send: Send) -> None:
+    """Relay an agent's response to the client, and after `101` also the client's bytes back."""
     try:
         head = await link.head()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
@@ -158,18 +160,19 @@ async def pass_on(link: Link, scope: Scope, send: Send) -> None:
         if head.status != _SWITCHING:
             on_disconnect(litestar, link.close)
             await send({"type": _START, "status": head.status, "headers": fields})
-            await _pass_down(link, send)
+            await _relay_to_client(link, send)
             await send({"type": _BODY, "body": b""})
             return
         received = take_over_connection(litestar)
         await send({"type": _START, "status": _SWITCHING, "headers": fields})
 
-        async def pass_up() -> None:
+        async def relay_to_agent() -> None:
             while data := await received.get():
                 await link.write(data)
 
         tasks = {
-            asyncio.create_task(one, name="link") for one in (_pass_down(link, send), pass_up())
+            asyncio.create_task(relay, name="link")
+            for relay in (_relay_to_client(link, send), relay_to_agent())
         }
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -182,18 +185,23 @@ async def pass_on(link: Link, scope: Scope, send: Send) -> None:
         link.close()
 
 
-async def _pass_down(link: Link, send: Send) -> None:
-    """Pass bytes to the client until the agent or the client ends."""
-    over = asyncio.create_task(link.is_over.wait(), name="link-over")
+async def _relay_to_client(link: AgentLink, send: Send) -> None:
+    """Relay bytes from the agent to the client until either side closes."""
+    closed = asyncio.create_task(link.closed.wait(), name="link-over")
     try:
         while True:
             reading = asyncio.create_task(link.read(), name="link-read")
             try:
-                await asyncio.wait({over, reading}, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait({closed, reading}, return_when=asyncio.FIRST_COMPLETED)
             finally:
                 is_unfinished = reading.cancel()
             if is_unfinished or not (data := reading.result()):
                 return
             await send({"type": _BODY, "body": data, "more_body": True})
     finally:
-        over.cancel()
+        closed.cancel()
+
+
+def pod_reference(pod: Pod) -> dict[str, str]:
+    """Return the fields by which a task identifies its pod."""
+    return {"namespace": namespace_of(pod), "name": name_of(pod), "uid": uid_of(pod)}

@@ -1,4 +1,4 @@
-"""Checks the options of requests, and names a client that does not name itself."""
+"""Parses and validates the options of requests: `ListOptions`, `PatchOptions` and the others."""
 
 from __future__ import annotations
 
@@ -6,83 +6,112 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.registry.options import FieldValidation, WriteOptions
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.apiserver.request import Query
+    from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.registry.options import DeleteOptions
 
-_BYTES_MAX: Final = 128
+_FIELD_MANAGER_BYTES_MAX: Final = 128
 _MATCH: Final = "resourceVersionMatch"
 _INITIAL: Final = "sendInitialEvents"
 _NOT_OLDER: Final = "NotOlderThan"
-_POLICIES: Final = ("Foreground", "Background", "Orphan")
+_PROPAGATION_POLICIES: Final = ("Foreground", "Background", "Orphan")
+_FIELD_VALIDATIONS: Final[dict[str, FieldValidation]] = {
+    "": "Warn", "Strict": "Strict", "Warn": "Warn", "Ignore": "Ignore"
+}  # fmt: skip
 
 
-def manager_of(user_agent: str) -> str:
-    """Return the name of a client in `managedFields`: the start of its user agent."""
-    name = "".join(mark for mark in user_agent.partition("/")[0] if mark.isprintable())
-    return name.encode()[:_BYTES_MAX].decode(errors="ignore")
+def _default_field_manager(user_agent: str) -> str:
+    """Return the field manager of a client that names none: the prefix of its user agent."""
+    name = "".join(
+        character for character in user_agent.partition("/")[0] if character.isprintable()
+    )
+    return name.encode()[:_FIELD_MANAGER_BYTES_MAX].decode(errors="ignore")
 
 
-def check_patch_options(query: Query, *, is_apply: bool) -> None:
-    """Check the parameters of a patch. Raises `StatusError`."""
-    causes = FieldErrors()
+def validate_patch_options(query: Query, *, is_apply: bool) -> None:
+    """Validate `fieldManager` and `force`, like `ValidatePatchOptions`. Raises `StatusError`."""
+    errors = FieldErrors()
     manager = query.get("fieldManager", "")
     if is_apply and not manager:
-        causes.required("fieldManager", "is required for apply patch")
+        errors.required("fieldManager", "is required for apply patch")
     if not is_apply and "force" in query:
-        causes.forbidden("force", "may not be specified for non-apply patch")
-    if len(manager.encode()) > _BYTES_MAX:
-        causes.too_long("fieldManager", _BYTES_MAX)
-    for place, mark in enumerate(manager):
-        if not mark.isprintable():
-            text = f"invalid character U+{ord(mark):04X} (at position {place})"
-            causes.invalid("fieldManager", manager, text)
-    _refuse("PatchOptions", causes)
+        errors.forbidden("force", "may not be specified for non-apply patch")
+    if len(manager.encode()) > _FIELD_MANAGER_BYTES_MAX:
+        errors.too_long("fieldManager", _FIELD_MANAGER_BYTES_MAX)
+    for position, character in enumerate(manager):
+        if not character.isprintable():
+            detail = f"invalid character U+{ord(character):04X} (at position {position})"
+            errors.invalid("fieldManager", manager, detail)
+    _raise_if_invalid("PatchOptions", errors)
 
 
-def check_list_options(query: Query, *, is_watch: bool) -> None:
-    """Check which revision a list or watch wants. Raises `StatusError`."""
+def validate_list_options(query: Query, *, is_watch: bool) -> None:
+    """Validate `resourceVersionMatch` and `sendInitialEvents`. Raises `StatusError`."""
     match, version = query.get(_MATCH, ""), query.get("resourceVersion", "")
     if not match and _INITIAL not in query:
         return
-    causes = FieldErrors()
+    errors = FieldErrors()
     if is_watch:
         if _INITIAL not in query:
-            causes.forbidden(
+            errors.forbidden(
                 _MATCH, f"{_MATCH} is forbidden for watch unless {_INITIAL} is provided"
             )
         elif match != _NOT_OLDER:
-            causes.forbidden(_MATCH, f"{_INITIAL} requires setting {_MATCH} to {_NOT_OLDER}")
+            errors.forbidden(_MATCH, f"{_INITIAL} requires setting {_MATCH} to {_NOT_OLDER}")
     else:
         if _INITIAL in query:
-            causes.forbidden(_INITIAL, f"{_INITIAL} is forbidden for list")
+            errors.forbidden(_INITIAL, f"{_INITIAL} is forbidden for list")
         if match and not version:
-            causes.forbidden(_MATCH, f"{_MATCH} is forbidden unless resourceVersion is provided")
+            errors.forbidden(_MATCH, f"{_MATCH} is forbidden unless resourceVersion is provided")
         if match not in ("Exact", _NOT_OLDER, ""):
-            causes.unsupported(_MATCH, match, ("Exact", _NOT_OLDER, ""))
+            errors.unsupported(_MATCH, match, ("Exact", _NOT_OLDER, ""))
         if match == "Exact" and version == "0":
-            causes.forbidden(_MATCH, f'{_MATCH} "exact" is forbidden for resourceVersion "0"')
+            errors.forbidden(_MATCH, f'{_MATCH} "exact" is forbidden for resourceVersion "0"')
     if match and query.get("continue"):
-        causes.forbidden(_MATCH, f"{_MATCH} is forbidden when continue is provided")
-    _refuse("ListOptions", causes)
+        errors.forbidden(_MATCH, f"{_MATCH} is forbidden when continue is provided")
+    _raise_if_invalid("ListOptions", errors)
 
 
-def check_delete_options(options: DeleteOptions) -> None:
-    """Check what is to happen to the objects that a deleted one owns. Raises `StatusError`."""
-    policy, causes = options.propagation_policy, FieldErrors()
+def validate_delete_options(options: DeleteOptions) -> None:
+    """Validate `propagationPolicy` and `orphanDependents`. Raises `StatusError`."""
+    policy, errors = options.propagation_policy, FieldErrors()
     if policy and options.orphan_dependents is not None:
-        text = "orphanDependents and deletionPropagation cannot be both set"
-        causes.invalid("propagationPolicy", policy, text)
-    if policy and policy not in _POLICIES:
-        causes.unsupported("propagationPolicy", policy, (*_POLICIES, "nil"))
-    _refuse("DeleteOptions", causes)
+        detail = "orphanDependents and deletionPropagation cannot be both set"
+        errors.invalid("propagationPolicy", policy, detail)
+    if policy and policy not in _PROPAGATION_POLICIES:
+        errors.unsupported("propagationPolicy", policy, (*_PROPAGATION_POLICIES, "nil"))
+    _raise_if_invalid("DeleteOptions", errors)
 
 
-def _refuse(kind: str, causes: FieldErrors) -> None:
-    if causes:
-        text = f'{kind}.meta.k8s.io "" is invalid: {causes}'
-        found = msgspec.to_builtins(list(causes))
-        raise StatusError("Invalid", text, group="meta.k8s.io", kind=kind, causes=found)
+def _raise_if_invalid(kind: str, errors: FieldErrors) -> None:
+    if errors:
+        message = f'{kind}.meta.k8s.io "" is invalid: {errors}'
+        causes = msgspec.to_builtins(list(errors))
+        raise StatusError("Invalid", message, group="meta.k8s.io", kind=kind, causes=causes)
+
+
+def parse_write_options(target: Target, query: Query, user_agent: str) -> WriteOptions:
+    """Parse the options of a write from its query and user agent. Raises `StatusError`."""
+    validation = _FIELD_VALIDATIONS.get(query.get("fieldValidation", ""))
+    if validation is None:
+        raise bad_request(
+            f"fieldValidation is Ignore, Warn or Strict, not {query['fieldValidation']}"
+        )
+    return WriteOptions(
+        manager=query.get("fieldManager") or _default_field_manager(user_agent),
+        validation=validation,
+        is_dry_run=is_dry_run([query["dryRun"]] if query.get("dryRun") else []),
+        subresource=target.subresource,
+        is_forced=query.flag("force"),
+    )
+
+
+def is_dry_run(values: list[str]) -> bool:
+    """Validate the values of `dryRun`, and return whether there are any. Raises `StatusError`."""
+    if any(value != "All" for value in values):
+        raise bad_request(f"dryRun can only be All, not {', '.join(values)}")
+    return bool(values)

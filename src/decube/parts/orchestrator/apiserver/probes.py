@@ -14,20 +14,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.apiserver.answers import Answer, with_warnings
+from decube.parts.orchestrator.apiserver.answers import Response, with_warnings
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.readiness import Readiness
 
 _LIVE: Final = "/livez"
 _READY: Final = "/readyz"
-PATHS: Final = ("/healthz", _LIVE, _READY)
+PROBE_PATHS: Final = ("/healthz", _LIVE, _READY)
 _TEXT: Final = b"text/plain; charset=utf-8"
 _OK, _FAILED = 200, 500
 
 
-def probe_response(path: str, excluded: str, readiness: Readiness) -> Answer:
-    """Return the result of a probe, without the alarm `excluded`."""
+def probe_response(path: str, excluded: str, readiness: Readiness) -> Response:
+    """Return the response to a health probe, ignoring the store alarm `excluded`."""
     server, is_liveness = readiness.server, path.startswith(_LIVE)
     failure = warning = ""
     if server is not None:
@@ -37,7 +37,7 @@ def probe_response(path: str, excluded: str, readiness: Readiness) -> Answer:
     if not failure and path.startswith(_READY) and not readiness.is_ready:
         failure = "the first objects are missing, or the roles of users are unknown"
     if failure:
-        return Answer(_FAILED, failure.encode(), _TEXT)
+        return Response(_FAILED, failure.encode(), _TEXT)
     if warning:
-        return with_warnings(Answer(_OK, f"degraded: {warning}".encode(), _TEXT), (warning,))
-    return Answer(_OK, b"ok", _TEXT)
+        return with_warnings(Response(_OK, f"degraded: {warning}".encode(), _TEXT), (warning,))
+    return Response(_OK, b"ok", _TEXT)

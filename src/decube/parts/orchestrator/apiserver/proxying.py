@@ -1,11 +1,10 @@
-"""Passes HTTP requests on to pods, directly or as endpoints of a Service.
+"""The `proxy` subresource: forwards HTTP requests to a pod, directly or through a Service.
 
     /api/v1/namespaces/default/services/web:80/proxy/status?full=1
     /api/v1/namespaces/default/pods/https:web-0:8443/proxy/
 
-The agent of a pod connects to it, so the server needs no way to the network of pods. The name can
-have a scheme and a port. Without a port, it is the first one of the pod, or the unnamed one of the
-Service.
+The pod's agent makes the connection, so the server needs no route to the pod network. The name may
+include a scheme and a port. The default is the pod's first port, or the Service's unnamed one.
 """
 
 from __future__ import annotations
@@ -14,19 +13,19 @@ from functools import partial
 from random import choice  # noqa: TID251 - endpoints share the load
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.parts.orchestrator.apiserver.answers import Stream
-from decube.parts.orchestrator.apiserver.links import pass_on
+from decube.parts.orchestrator.apiserver.answers import RawResponse
+from decube.parts.orchestrator.apiserver.links import pod_reference, relay_response
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import ENDPOINTS, PODS, SERVICES
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.apiserver.incoming import Incoming
-    from decube.parts.orchestrator.apiserver.links import Links
+    from decube.parts.orchestrator.apiserver.incoming import ApiRequest
+    from decube.parts.orchestrator.apiserver.links import AgentLinks
     from decube.parts.orchestrator.apiserver.request import Target
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import ObjectReference, Pod
     from decube.parts.orchestrator.registry.service import Registry
 
-_NOT_PASSED: Final = frozenset(
+_DROPPED_HEADERS: Final = frozenset(
     {
         "authorization",
         "connection",
@@ -39,115 +38,118 @@ _NOT_PASSED: Final = frozenset(
         "upgrade",
     }
 )
-"""Headers between the client and this server. Its credentials are not for pods."""
+"""Hop-by-hop headers, and the client's credentials, which pods must not see."""
 
 
-class _Place(NamedTuple):
-    """What a name like `https:web:8443` means."""
+class _ProxyAddress(NamedTuple):
+    """The parts of a name such as `https:web:8443`."""
 
     scheme: str
     name: str
     port: str
 
 
-class Proxy:
-    """Answers requests with the answers of pods."""
+class ProxyHandler:
+    """Serves `pods/proxy` and `services/proxy`."""
 
-    def __init__(self, resources: Registry, links: Links) -> None:
-        self._resources = resources
+    def __init__(self, registry: Registry, links: AgentLinks) -> None:
+        self._registry = registry
         self._links = links
 
-    async def answer(self, target: Target, request: Incoming) -> Stream:
-        """Pass a request on. Raises `StatusError`."""
-        place = _place_of(target.name)
+    async def handle(self, target: Target, request: ApiRequest) -> RawResponse:
+        """Forward a request to a pod through its agent. Raises `StatusError`."""
+        address = _parse_address(target.name)
         if target.kind.group_resource == "pods":
-            pod = await self._resources.get(PODS, target.namespace, place.name)
-            port = _port(place.port or _first_port(pod))
+            pod = await self._registry.get(PODS, target.namespace, address.name)
+            port = _parse_port(address.port or _first_port(pod))
         elif target.kind.group_resource == "services":
-            pod, port = await self._endpoint(target.namespace, place)
+            pod, port = await self._pick_endpoint(target.namespace, address)
         else:
-            text = f"no agent offers proxy for {target.kind.resource} {target.name}"
-            raise StatusError("ServiceUnavailable", text)
+            message = f"no agent offers proxy for {target.kind.resource} {target.name}"
+            raise StatusError("ServiceUnavailable", message)
         node = pod["spec"].get("nodeName", "")
         if not node:
-            raise StatusError("ServiceUnavailable", f"pod {place.name} does not run")
+            raise StatusError("ServiceUnavailable", f"pod {address.name} does not run")
         body = await request.body()
         headers: dict[str, list[str]] = {}
         for name, value in request.scope["headers"]:
-            if (field := name.decode("latin-1")) not in _NOT_PASSED:
+            if (field := name.decode("latin-1")) not in _DROPPED_HEADERS:
                 headers.setdefault(field, []).append(value.decode("latin-1"))
         task: dict[str, Any] = {
             "kind": "proxy",
             "method": request.method,
-            "pod": {name: pod["metadata"][name] for name in ("namespace", "name", "uid")},
+            "pod": pod_reference(pod),
             "container": "",
             "query": request.scope["query_string"].decode("latin-1"),
             "headers": {**headers, "content-length": [str(len(body))]},
             "path": proxied_path(request),
             "port": port,
-            "is_secure": place.scheme == "https",
+            "is_secure": address.scheme == "https",
         }
         link = await self._links.open(node, task)
         if body:
             await link.write(body)
-        return Stream(partial(pass_on, link))
+        return RawResponse(partial(relay_response, link))
 
-    async def _endpoint(self, namespace: str, place: _Place) -> tuple[Object, int]:
-        """Return a ready pod of a Service, and its port. Raises `StatusError`."""
-        service = await self._resources.get(SERVICES, namespace, place.name)
-        wanted = place.port
-        if wanted.isdecimal():
+    async def _pick_endpoint(self, namespace: str, address: _ProxyAddress) -> tuple[Pod, int]:
+        """Pick a random ready pod of a Service, with its port. Raises `StatusError`."""
+        service = await self._registry.get(SERVICES, namespace, address.name)
+        port_name = address.port
+        if port_name.isdecimal():
             ports = service["spec"].get("ports", ())
-            wanted = next(
-                (one.get("name", "") for one in ports if str(one["port"]) == wanted), wanted
+            port_name = next(
+                (port.get("name", "") for port in ports if str(port["port"]) == port_name),
+                port_name,
             )
-        endpoints = await self._resources.get(ENDPOINTS, namespace, place.name)
-        found = [
-            (one["targetRef"], port["port"])
+        endpoints = await self._registry.get(ENDPOINTS, namespace, address.name)
+        candidates = [
+            (endpoint["targetRef"], port["port"])
             for subset in endpoints.get("subsets") or ()
             for port in subset.get("ports") or ()
-            if port.get("name", "") == wanted
-            for one in subset.get("addresses") or ()
-            if _is_pod_in(one.get("targetRef", {}), namespace)
+            if port.get("name", "") == port_name
+            for endpoint in subset.get("addresses") or ()
+            if _is_pod_in(endpoint.get("targetRef", {}), namespace)
         ]
-        if not found:
-            text = f'no endpoints available for service "{place.name}"'
-            raise StatusError("ServiceUnavailable", text)
-        reference, number = choice(found)  # noqa: S311 - guards no secret
-        pod = await self._resources.get(PODS, namespace, reference["name"])
-        return pod, number
+        if not candidates:
+            message = f'no endpoints available for service "{address.name}"'
+            raise StatusError("ServiceUnavailable", message)
+        reference, port_number = choice(candidates)  # noqa: S311 - guards no secret
+        pod = await self._registry.get(PODS, namespace, reference["name"])
+        return pod, port_number
 
 
-def proxied_path(request: Incoming) -> str:
-    """Return the end of `/api/v1/namespaces/NAMESPACE/KIND/NAME/proxy/PATH`."""
+def proxied_path(request: ApiRequest) -> str:
+    """Return the `/PATH` of `/api/v1/namespaces/NAMESPACE/KIND/NAME/proxy/PATH`."""
     return "/" + "".join(request.path.split("/", 8)[8:])
 
 
-def _place_of(name: str) -> _Place:
-    """Read a name with its optional parts. Raises `StatusError`."""
+def _parse_address(name: str) -> _ProxyAddress:
+    """Parse `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. Raises `StatusError`."""
     match name.split(":"):
         case [only]:
-            return _Place("http", only, "")
+            return _ProxyAddress("http", only, "")
         case [only, port]:
-            return _Place("http", only, port)
+            return _ProxyAddress("http", only, port)
         case [("" | "http" | "https") as scheme, only, port]:
-            return _Place(scheme or "http", only, port)
+            return _ProxyAddress(scheme or "http", only, port)
     raise bad_request(f'invalid request "{name}": write it like https:name:port')
 
 
-def _is_pod_in(reference: Object, namespace: str) -> bool:
-    """Return whether an endpoint is a pod. Users write endpoints, and could name any namespace."""
+def _is_pod_in(reference: ObjectReference, namespace: str) -> bool:
+    """Return whether a `targetRef` is a pod in this namespace. Users could name any other."""
     is_pod = reference.get("kind") == "Pod" and "name" in reference
     return is_pod and reference.get("namespace", namespace) == namespace
 
 
-def _first_port(pod: Object) -> str:
+def _first_port(pod: Pod) -> str:
     containers = pod["spec"].get("containers") or ()
-    ports = (port["containerPort"] for one in containers for port in one.get("ports") or ())
+    ports = (
+        port["containerPort"] for container in containers for port in container.get("ports") or ()
+    )
     return str(next(ports, 80))
 
 
-def _port(text: str) -> int:
-    if not text.isdecimal() or not 0 < int(text) < 1 << 16:
-        raise bad_request(f'"{text}" is not the number of a port')
-    return int(text)
+def _parse_port(port: str) -> int:
+    if not port.isdecimal() or not 0 < int(port) < 1 << 16:
+        raise bad_request(f'"{port}" is not the number of a port')
+    return int(port)

@@ -1,4 +1,4 @@
-"""Answers reads: objects, lists and watches."""
+"""Handles `get`, `list` and `watch`. Large lists are sent in chunks while they are read."""
 
 from __future__ import annotations
 
@@ -7,12 +7,20 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.offload import offload
-from decube.parts.orchestrator.apiserver.accept import wanted_form
-from decube.parts.orchestrator.apiserver.answers import Answer, Pieces, error_event, json_answer
-from decube.parts.orchestrator.apiserver.limits import Limit
-from decube.parts.orchestrator.apiserver.lists import list_answer
-from decube.parts.orchestrator.apiserver.parameters import check_list_options
-from decube.parts.orchestrator.apiserver.tables.answers import partial, table_json
+from decube.parts.orchestrator.apiserver.accept import negotiate_representation
+from decube.parts.orchestrator.apiserver.answers import (
+    ChunkedResponse,
+    Response,
+    error_event,
+    json_response,
+)
+from decube.parts.orchestrator.apiserver.limits import InFlightLimiter
+from decube.parts.orchestrator.apiserver.lists import list_response
+from decube.parts.orchestrator.apiserver.parameters import validate_list_options
+from decube.parts.orchestrator.apiserver.tables.answers import (
+    partial_object_metadata,
+    rows_to_table,
+)
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cache.node_listing import open_listing
 from decube.parts.orchestrator.registry.storage.listing import ListQuery
@@ -26,8 +34,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.incoming import Incoming
-    from decube.parts.orchestrator.apiserver.limits import Limits
+    from decube.parts.orchestrator.apiserver.incoming import ApiRequest
+    from decube.parts.orchestrator.apiserver.limits import InFlightLimits
     from decube.parts.orchestrator.apiserver.request import Query, Target
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchEvent
@@ -37,190 +45,206 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-_BOOKMARK_S: Final = 60.0
-_WATCH_S: Final = 1800
-_PIECE_BYTES: Final = 256 * 1024
+_BOOKMARK_INTERVAL_S: Final = 60.0
+_DEFAULT_WATCH_TIMEOUT_S: Final = 1800
+_CHUNK_BYTES: Final = 256 * 1024
 
 
-class Reads:
-    """Serves requests that change nothing."""
+class ReadHandler:
+    """Serves gets, lists and watches of stored objects."""
 
     def __init__(
-        self, store: Store, feeds: WatchCaches, known: Listers, clock: Clock, limits: Limits
+        self,
+        store: Store,
+        watch_caches: WatchCaches,
+        listers: Listers,
+        clock: Clock,
+        limits: InFlightLimits,
     ) -> None:
         self._store = store
-        self.known = known
-        self._feeds = feeds
+        self.listers = listers
+        self._watch_caches = watch_caches
         self._clock = clock
-        self._lists = Limit("lists", limits.lists, limits.lists_of_user)
-        self._watches = Limit("watches", limits.watches, limits.watches_of_user)
+        self._lists = InFlightLimiter("lists", limits.lists, limits.lists_per_user)
+        self._watches = InFlightLimiter("watches", limits.watches, limits.watches_per_user)
 
-    async def get(self, target: Target, query: Query, accept: str) -> Answer:
-        """Answer with one object. Raises `StatusError`."""
-        kind, form = target.kind, wanted_form(accept).form
-        row = await read_row(self._store_of(target), kind, *target.place)
+    async def get(self, target: Target, query: Query, accept: str) -> Response:
+        """Return one object in the negotiated representation. Raises `StatusError`."""
+        kind, representation = target.kind, negotiate_representation(accept)
+        row = await read_row(self._store_of(target), kind, *target.key)
         # The defaults of a custom kind are applied at each read.
         weight = 0 if kind.custom is None else await weight_of(kind, row.value)
-        if form == "object":
-            return Answer(
+        if representation == "object":
+            return Response(
                 200, await offload(weight, response_json, kind, row.value, row.mod_revision)
             )
         item = await offload(weight, decode, kind, row.value, row.mod_revision)
-        if form == "PartialObjectMetadata":
-            return json_answer(partial(item))
+        if representation == "PartialObjectMetadata":
+            return json_response(partial_object_metadata(item))
         version = {"resourceVersion": item["metadata"]["resourceVersion"]}
-        return json_answer(self.table(target, query, [row], version))
+        return json_response(self.table(target, query, [row], version))
 
     def _store_of(self, target: Target) -> Store:
-        return store_for(self._store, target.kind, self.known.converter)
+        return store_for(self._store, target.kind, self.listers.converter)
 
     def table(
         self, target: Target, query: Query, rows: list[KeyValue], metadata: dict[str, Any]
     ) -> dict[str, Any]:
-        """Return a table of rows."""
+        """Return stored rows as a `Table` with the given list metadata."""
         include = query.get("includeObject", "")
-        table = table_json(target.kind, rows, include, self._clock.now())
+        table = rows_to_table(target.kind, rows, include, self._clock.now())
         return {**table, "metadata": metadata}
 
-    async def list(self, target: Target, request: Incoming) -> Answer | Pieces:
-        """Answer with a list of objects. Raises `StatusError`."""
-        check_list_options(request.query, is_watch=False)
-        request.at_end.enter_context(self._lists.running(request.user_name))
-        if wanted := request.query.number("resourceVersion"):
-            await self._check_reached(wanted)
+    async def list(self, target: Target, request: ApiRequest) -> Response | ChunkedResponse:
+        """Return a list of objects. Raises `StatusError`."""
+        validate_list_options(request.query, is_watch=False)
+        request.cleanup.enter_context(self._lists.running(request.user_name))
+        if revision := request.query.integer("resourceVersion"):
+            await self._reject_future_revision(revision)
         query = list_query(target, request.query)
-        listing = open_listing(self._store_of(target), self._feeds.of(target.kind), query)
-        return await list_answer(target.kind, listing, request, self._clock.now())
+        listing = open_listing(self._store_of(target), self._watch_caches.of(target.kind), query)
+        return await list_response(target.kind, listing, request, self._clock.now())
 
-    async def _check_reached(self, wanted: int) -> None:
-        """Refuse a revision of another store, so that its client lists again. Raises `StatusError`."""
-        found = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
-        if wanted > found.revision:
-            text = "Too large resource version"
+    async def _reject_future_revision(self, revision: int) -> None:
+        """Raise `StatusError` for a revision beyond the store's, so that the client relists."""
+        current = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
+        if revision > current.revision:
+            message = "Too large resource version"
             raise StatusError(
                 "Timeout",
-                f"Timeout: {text}: {wanted}, current: {found.revision}",
-                causes=[{"reason": "ResourceVersionTooLarge", "message": text}],
+                f"Timeout: {message}: {revision}, current: {current.revision}",
+                causes=[{"reason": "ResourceVersionTooLarge", "message": message}],
                 retryAfterSeconds=1,
             )
 
-    async def watch(self, target: Target, request: Incoming) -> Pieces:
-        """Begin a watch and return its lines. Raises `StatusError`.
+    async def watch(self, target: Target, request: ApiRequest) -> ChunkedResponse:
+        """Start a watch, and return its stream of events. Raises `StatusError`.
 
-        As in Kubernetes, a revision that is too old is an event, not a refusal.
+        As in Kubernetes, an expired `resourceVersion` yields an `ERROR` event, not an HTTP error.
         """
-        check_list_options(request.query, is_watch=True)
-        request.at_end.enter_context(self._watches.running(request.user_name))
+        validate_list_options(request.query, is_watch=True)
+        request.cleanup.enter_context(self._watches.running(request.user_name))
         query = request.query
-        ends_s = self._clock.monotonic_s() + (query.number("timeoutSeconds") or _WATCH_S)
-        feed, lines = self._feeds.of(target.kind), _Lines(self, target, request)
-        seen = 0 if query.flag("sendInitialEvents") else query.number("resourceVersion")
-        present: AsyncGenerator[bytes] | None = None
-        if not seen:
-            listing = open_listing(self._store_of(target), feed, list_query(target, query, limit=0))
+        deadline_s = self._clock.monotonic_s() + (
+            query.integer("timeoutSeconds") or _DEFAULT_WATCH_TIMEOUT_S
+        )
+        watch_cache, encoder = (
+            self._watch_caches.of(target.kind),
+            _WatchEncoder(self, target, request),
+        )
+        revision = 0 if query.flag("sendInitialEvents") else query.integer("resourceVersion")
+        initial: AsyncGenerator[bytes] | None = None
+        if not revision:
+            listing = open_listing(
+                self._store_of(target), watch_cache, list_query(target, query, limit=0)
+            )
             rows = await listing.next()
-            seen = listing.revision
-            is_wanted = query.flag("sendInitialEvents") or "sendInitialEvents" not in query
-            present = lines.present(listing, rows) if is_wanted else None
+            revision = listing.revision
+            sends_initial = query.flag("sendInitialEvents") or "sendInitialEvents" not in query
+            initial = encoder.initial_events(listing, rows) if sends_initial else None
         try:
-            subscription = await feed.subscribe(target.namespace, lines.selection, seen)
+            subscription = await watch_cache.subscribe(
+                target.namespace, encoder.selection, revision
+            )
         except StatusError as error:
-            return Pieces(_only(error_event(error)), is_endless=True)
-        request.at_end.callback(feed.unsubscribe, target.namespace, lines.selection, subscription)
+            return ChunkedResponse(_single_chunk(error_event(error)), is_endless=True)
+        request.cleanup.callback(
+            watch_cache.unsubscribe, target.namespace, encoder.selection, subscription
+        )
 
         async def events() -> AsyncGenerator[bytes]:
-            if present is not None:
-                async for text in present:
-                    yield text
-                    del text
-            while (left_s := ends_s - self._clock.monotonic_s()) > 0 and not lines.has_failed:
-                changes = await subscription.next(min(left_s, _BOOKMARK_S))
+            if initial is not None:
+                async for chunk in initial:
+                    yield chunk
+                    del chunk
+            while (left_s := deadline_s - self._clock.monotonic_s()) > 0 and not encoder.has_failed:
+                pending = await subscription.next(min(left_s, _BOOKMARK_INTERVAL_S))
                 if subscription.is_expired:
                     reason = "the changes were not read in time: list again"
                     yield error_event(StatusError("Expired", reason))
                     return
-                if not changes and query.flag("allowWatchBookmarks"):
-                    yield lines.bookmark(feed.revision)
-                while changes and not lines.has_failed:
-                    yield await lines.of_next(changes)
+                if not pending and query.flag("allowWatchBookmarks"):
+                    yield encoder.bookmark(watch_cache.revision)
+                while pending and not encoder.has_failed:
+                    yield await encoder.encode_next(pending)
 
-        return Pieces(events(), is_endless=True)
+        return ChunkedResponse(events(), is_endless=True)
 
 
-class _Lines:
-    """Writes the events of a watch in the form that its client wants."""
+class _WatchEncoder:
+    """Encodes watch events as JSON lines, in the negotiated representation."""
 
-    def __init__(self, reads: Reads, target: Target, request: Incoming) -> None:
+    def __init__(self, reads: ReadHandler, target: Target, request: ApiRequest) -> None:
         self._reads = reads
         self._target = target
         self._query = request.query
-        self._form = wanted_form(request.header(b"accept")).form
-        self._has_columns = True
-        self.selection = _selection(target, request.query)
+        self._representation = negotiate_representation(request.header(b"accept"))
+        self._sends_columns = True
+        self.selection = _predicate_of(target, request.query)
         custom = target.kind.custom
         self._is_converted = custom is not None and custom.conversion is not None
         self.has_failed = False
         """Whether the watch has to end, because an object cannot be converted."""
 
-    async def present(self, listing: Listing, rows: list[KeyValue]) -> AsyncGenerator[bytes]:
-        """Return the objects that exist, in pieces of which `rows` has the first."""
-        yield b"".join([self.of_row("ADDED", row) for row in rows])
+    async def initial_events(self, listing: Listing, rows: list[KeyValue]) -> AsyncGenerator[bytes]:
+        """Yield an `ADDED` event per existing object, in chunks. `rows` is the first page."""
+        yield b"".join([self._encode_row("ADDED", row) for row in rows])
         while not listing.is_complete:
             rows = await listing.next()
-            yield b"".join([self.of_row("ADDED", row) for row in rows])
+            yield b"".join([self._encode_row("ADDED", row) for row in rows])
         if self._query.flag("sendInitialEvents"):
             yield self.bookmark(listing.revision, is_initial_end=True)
 
-    async def of_next(self, changes: list[WatchEvent]) -> bytes:
-        """Remove the first changes and return their lines, so that an idle watch keeps none."""
+    async def encode_next(self, pending: list[WatchEvent]) -> bytes:
+        """Pop and encode up to one chunk of events, so that an idle watch holds on to none."""
         if self._is_converted:
             try:
-                return await self._of_converted(changes.pop(0))
+                return await self._encode_converted(pending.pop(0))
             except StatusError as error:
                 self.has_failed = True
                 return error_event(error)
         lines: list[bytes] = []
         count = size = 0
-        while count < len(changes) and size < _PIECE_BYTES:
-            lines.append(self.of_change(changes[count]))
+        while count < len(pending) and size < _CHUNK_BYTES:
+            lines.append(self._encode_event(pending[count]))
             size += len(lines[-1])
             count += 1
-        del changes[:count]
+        del pending[:count]
         return b"".join(lines)
 
-    def of_change(self, change: WatchEvent) -> bytes:
-        what = change.type_for(self.selection)
-        if not what:
+    def _encode_event(self, event: WatchEvent) -> bytes:
+        event_type = event.type_for(self.selection)
+        if not event_type:
             return b""
-        if self._form == "object":
-            return change.encode(what)
-        entry = change.before if change.after is None else change.after
-        return b"" if entry is None else self.of_row(what, entry.row)
+        if self._representation == "object":
+            return event.encode(event_type)
+        entry = event.before if event.after is None else event.after
+        return b"" if entry is None else self._encode_row(event_type, entry.row)
 
-    async def _of_converted(self, change: WatchEvent) -> bytes:
-        """Return the line of a change in the version of the kind. Raises `StatusError`."""
-        what = change.type_for(self.selection)
-        entry = change.before if change.after is None else change.after
-        if not what or entry is None:
+    async def _encode_converted(self, event: WatchEvent) -> bytes:
+        """Encode an event after conversion to the requested version. Raises `StatusError`."""
+        event_type = event.type_for(self.selection)
+        entry = event.before if event.after is None else event.after
+        if not event_type or entry is None:
             return b""
-        row = msgspec.structs.replace(entry.row, mod_revision=change.revision)
-        converter = self._reads.known.converter
+        row = msgspec.structs.replace(entry.row, mod_revision=event.revision)
+        converter = self._reads.listers.converter
         (row,) = await rows_in_version(self._target.kind, [row], converter)
-        return self.of_row(what, row)
+        return self._encode_row(event_type, row)
 
-    def of_row(self, what: str, row: KeyValue) -> bytes:
+    def _encode_row(self, event_type: str, row: KeyValue) -> bytes:
         kind = self._target.kind
-        if self._form == "object":
+        if self._representation == "object":
             item: Any = msgspec.Raw(response_json(kind, row.value, row.mod_revision))
-        elif self._form == "PartialObjectMetadata":
-            item = partial(decode(kind, row.value, row.mod_revision))
+        elif self._representation == "PartialObjectMetadata":
+            item = partial_object_metadata(decode(kind, row.value, row.mod_revision))
         else:
             metadata = {"resourceVersion": str(row.mod_revision)}
             item = self._reads.table(self._target, self._query, [row], metadata)
-            if not self._has_columns:
+            if not self._sends_columns:
                 item["columnDefinitions"] = None
-            self._has_columns = False
-        return msgspec.json.encode({"type": what, "object": item}) + b"\n"
+            self._sends_columns = False
+        return msgspec.json.encode({"type": event_type, "object": item}) + b"\n"
 
     def bookmark(self, revision: int, *, is_initial_end: bool = False) -> bytes:
         metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
@@ -228,21 +252,23 @@ class _Lines:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
         kind = self._target.kind
         item: Any = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
-        if self._form == "PartialObjectMetadata":
-            item = partial(item)
-        elif self._form == "Table":
-            # Typed clients know no annotations of tables, so an empty row has them too.
-            rows = [{"cells": [], "object": partial(item)}] if is_initial_end else []
+        if self._representation == "PartialObjectMetadata":
+            item = partial_object_metadata(item)
+        elif self._representation == "Table":
+            # Typed clients drop the annotations of a Table, so an empty row repeats them.
+            rows = (
+                [{"cells": [], "object": partial_object_metadata(item)}] if is_initial_end else []
+            )
             item = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
             item |= {"columnDefinitions": None, "rows": rows}
         return msgspec.json.encode({"type": "BOOKMARK", "object": item}) + b"\n"
 
 
-async def _only(line: bytes) -> AsyncGenerator[bytes]:
+async def _single_chunk(line: bytes) -> AsyncGenerator[bytes]:
     yield line
 
 
-def _selection(target: Target, query: Query) -> SelectionPredicate:
+def _predicate_of(target: Target, query: Query) -> SelectionPredicate:
     fields = query.get("fieldSelector", "")
     if target.name:
         fields = f"metadata.name={target.name}" + (f",{fields}" if fields else "")
@@ -250,14 +276,14 @@ def _selection(target: Target, query: Query) -> SelectionPredicate:
 
 
 def list_query(target: Target, query: Query, limit: int | None = None) -> ListQuery:
-    """Read what a request selects. Raises `StatusError`."""
+    """Parse the selectors, paging and revision of a list request. Raises `StatusError`."""
     revision = LATEST
     if query.get("resourceVersionMatch") == "Exact":
-        revision = query.number("resourceVersion")  # type: ignore[assignment]
+        revision = query.integer("resourceVersion")  # type: ignore[assignment]
     return ListQuery(
         namespace=target.namespace,
-        selection=_selection(target, query),
-        limit=query.number("limit") if limit is None else limit,
+        selection=_predicate_of(target, query),
+        limit=query.integer("limit") if limit is None else limit,
         token=query.get("continue", ""),
         revision=revision,
     )

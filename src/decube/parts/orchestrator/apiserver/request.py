@@ -1,6 +1,10 @@
-"""What a request wants, from its method, path and query.
+"""Resolves the method, path and query of a request to a resource and an authorization verb.
 
-/api/v1/namespaces/NAMESPACE/pods/NAME/log      /apis/apps/v1/deployments
+    /api/v1/namespaces/NAMESPACE/pods/NAME/log
+    /apis/apps/v1/deployments
+
+`target_of` looks the resource up among the served kinds. `request_info` only parses the URL, for
+the audit log, which also covers requests that are rejected earlier or name an unknown resource.
 """
 
 from __future__ import annotations
@@ -9,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 from decube.kit.document_limits import DIGITS_MAX
+from decube.parts.orchestrator.apiserver.answers import path_not_found
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 if TYPE_CHECKING:
@@ -21,23 +26,8 @@ _PROXY: Final = "proxy"
 _FALSE: Final = frozenset({"", "0", "f", "false"})
 
 
-class Query(dict[str, str]):
-    """The parameters of a URL. The last one of a name counts."""
-
-    def flag(self, name: str) -> bool:
-        """Return whether a parameter is set to true."""
-        return self.get(name, "").lower() not in _FALSE
-
-    def number(self, name: str) -> int:
-        """Return a number, 0 without one. Raises `StatusError`."""
-        text = self.get(name, "") or "0"
-        if not text.isdecimal() or not text.isascii() or len(text) > DIGITS_MAX:
-            raise bad_request(f'the parameter {name} is not a number: "{text}"')
-        return int(text)
-
-
 class Target(NamedTuple):
-    """The object or objects of a request. `verb` is that of permissions."""
+    """The resource, authorization verb and object name of a resource request."""
 
     kind: ResourceKind
     verb: str
@@ -46,36 +36,33 @@ class Target(NamedTuple):
     subresource: str = ""
 
     @property
-    def place(self) -> tuple[str, str]:
+    def key(self) -> tuple[str, str]:
         """The namespace and name of the object."""
         return self.namespace, self.name
 
 
-def query_of(text: bytes) -> Query:
-    """Read a query string."""
-    if not text:
-        return Query()
-    return Query(parse_qsl(text.decode("latin-1"), keep_blank_values=True))
-
-
 def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Target | None:
-    """Return what a request is about; None if its path has no known resource.
+    """Return the target of a request, or None if its path names no served resource.
 
-    Raises `StatusError` for a method that the resource does not have.
+    Raises `StatusError` for a method or subresource that the resource does not have.
     """
-    parts = path.strip("/").split("/")
+    segments = path.strip("/").split("/")
     if "%" in path:
-        parts = [unquote(part) for part in parts]
-    if parts[0] == "api" and len(parts) > 2:  # noqa: PLR2004 - /api/v1/RESOURCE
-        group, version, rest = "", parts[1], parts[2:]
-    elif parts[0] == "apis" and len(parts) > 3:  # noqa: PLR2004 - /apis/GROUP/VERSION/RESOURCE
-        group, version, rest = parts[1], parts[2], parts[3:]
+        segments = [unquote(segment) for segment in segments]
+    if segments[0] == "api" and len(segments) > 2:  # noqa: PLR2004 - /api/v1/RESOURCE
+        group, version, rest = "", segments[1], segments[2:]
+    elif segments[0] == "apis" and len(segments) > 3:  # noqa: PLR2004 - /apis/GROUP/VERSION/RESOURCE
+        group, version, rest = segments[1], segments[2], segments[3:]
     else:
         return None
     namespace = ""
     if rest[0] == "watch" and len(rest) > 1:
-        rest, query = rest[1:], Query(watch="true")  # the old form of a watch
-    if rest[0] == _NAMESPACES and len(rest) > 2 and _is_scope(catalogue, group, version, rest[2]):  # noqa: PLR2004
+        rest, query = rest[1:], Query(watch="true")  # the deprecated `/watch/` prefix
+    if (
+        rest[0] == _NAMESPACES
+        and len(rest) > 2
+        and _is_namespaced_resource(catalogue, group, version, rest[2])
+    ):  # noqa: PLR2004
         namespace, rest = rest[1], rest[2:]
     kind = catalogue.find(group, version, rest[0])
     if rest[2:3] == [_PROXY]:
@@ -85,14 +72,14 @@ def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Tar
     name, subresource = [*rest[1:], "", ""][:2]
     verb = _verb(kind, method, name, subresource, query)
     if verb == "deletecollection" and kind.is_namespaced and not namespace:
-        raise _not_allowed()
+        raise _method_not_allowed()
     return Target(kind, verb, namespace, name, subresource)
 
 
-def _is_scope(catalogue: Catalogue, group: str, version: str, resource: str) -> bool:
-    """Tell `namespaces/A/pods` from `namespaces/A/status`."""
-    found = catalogue.find(group, version, resource)
-    return found is not None and found.is_namespaced
+def _is_namespaced_resource(catalogue: Catalogue, group: str, version: str, resource: str) -> bool:
+    """Tell a resource, as in `namespaces/A/pods`, from a subresource: `namespaces/A/status`."""
+    kind = catalogue.find(group, version, resource)
+    return kind is not None and kind.is_namespaced
 
 
 def _verb(kind: ResourceKind, method: str, name: str, subresource: str, query: Query) -> str:
@@ -104,15 +91,37 @@ def _verb(kind: ResourceKind, method: str, name: str, subresource: str, query: Q
         verb = _VERBS.get(method, "")
         if verb == "delete" and not name:
             verb = "deletecollection"
-    part = kind.subresources.get(subresource)
-    if subresource and part is None:
-        raise StatusError("NotFound", "the server could not find the requested resource")
+    served = kind.subresources.get(subresource)
+    if subresource and served is None:
+        raise path_not_found()
     is_misplaced = verb == "create" and name and not subresource
-    if is_misplaced or verb not in (kind.verbs if part is None else part.verbs):
-        raise _not_allowed()
+    if is_misplaced or verb not in (kind.verbs if served is None else served.verbs):
+        raise _method_not_allowed()
     return verb
 
 
-def _not_allowed() -> StatusError:
-    text = "the server does not allow this method on the requested resource"
-    return StatusError("MethodNotAllowed", text)
+def _method_not_allowed() -> StatusError:
+    message = "the server does not allow this method on the requested resource"
+    return StatusError("MethodNotAllowed", message)
+
+
+class Query(dict[str, str]):
+    """The query parameters of a URL. Of repeated parameters, the last one counts."""
+
+    def flag(self, name: str) -> bool:
+        """Return whether a parameter is set to true."""
+        return self.get(name, "").lower() not in _FALSE
+
+    def integer(self, name: str) -> int:
+        """Return a non-negative integer parameter, 0 if it is absent. Raises `StatusError`."""
+        value = self.get(name, "") or "0"
+        if not value.isdecimal() or not value.isascii() or len(value) > DIGITS_MAX:
+            raise bad_request(f'the parameter {name} is not a number: "{value}"')
+        return int(value)
+
+
+def parse_query(query_string: bytes) -> Query:
+    """Parse a raw query string."""
+    if not query_string:
+        return Query()
+    return Query(parse_qsl(query_string.decode("latin-1"), keep_blank_values=True))

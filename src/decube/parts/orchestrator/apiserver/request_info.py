@@ -12,12 +12,12 @@ from urllib.parse import unquote
 if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.request import Query
 
-_VERBS: Final = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update"}
+_REQUEST_INFO_VERBS: Final = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update"}
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
 
 
 class RequestInfo(NamedTuple):
-    """What a URL names. Without a `resource`, the verb is the HTTP method in lower case."""
+    """A parsed request URL. Without a `resource`, `verb` is the HTTP method in lower case."""
 
     verb: str
     group: str = ""
@@ -29,7 +29,7 @@ class RequestInfo(NamedTuple):
 
 
 def request_info(method: str, path: str, query: Query) -> RequestInfo:
-    """Read a request."""
+    """Parse the method and URL of a request, like upstream's `NewRequestInfo`."""
     match [unquote(segment) for segment in path.strip("/").split("/")]:
         case ["api", version, *rest] if rest:
             group = ""
@@ -37,7 +37,7 @@ def request_info(method: str, path: str, query: Query) -> RequestInfo:
             pass
         case _:
             return RequestInfo(method.lower())
-    verb = _VERBS.get(method, method.lower())
+    verb = _REQUEST_INFO_VERBS.get(method, method.lower())
     if rest[0] == "watch" and rest[1:]:
         verb, rest = "watch", rest[1:]
     namespace = ""

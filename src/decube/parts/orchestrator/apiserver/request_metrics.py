@@ -1,4 +1,4 @@
-"""Metrics of requests, with the names and labels that dashboards for Kubernetes use."""
+"""Prometheus metrics of requests, with kube-apiserver's names and labels."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _BUCKETS_S: Final = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 5.0,
 
 
 class RequestMetrics:
-    """Counts requests for objects. It keeps labelled metrics, because a look-up takes longer."""
+    """Counts and times resource requests. Labelled children are cached: `labels()` is slow."""
 
     def __init__(self, clock: Clock) -> None:
         self._monotonic_s = clock.monotonic_s
@@ -47,20 +47,20 @@ class RequestMetrics:
         self._counters: dict[tuple[tuple[str, ...], int], Counter] = {}
         self._timers: dict[tuple[str, ...], Histogram] = {}
 
-    def add_to(self, registry: CollectorRegistry) -> None:
-        """Show the metrics with those of a registry."""
+    def register_with(self, registry: CollectorRegistry) -> None:
+        """Register the metrics with a Prometheus registry."""
         for metric in (self._requests, self._durations, self._watches):
             registry.register(metric)
 
-    def count(self, target: Target, status: int, began_s: float) -> None:
-        """Count a request whose answer has been sent."""
+    def count(self, target: Target, status: int, started_s: float) -> None:
+        """Record a request whose response has been sent."""
         labels = _labels(target)
         self._count(labels, status)
-        self._measure(labels, began_s)
+        self._measure(labels, started_s)
 
     @contextmanager
-    def running(self, target: Target, status: int, began_s: float) -> Iterator[None]:
-        """Count a request whose answer is sent during the block."""
+    def running(self, target: Target, status: int, started_s: float) -> Iterator[None]:
+        """Record a request whose response is streamed while the block runs."""
         labels = _labels(target)
         self._count(labels, status)
         if target.verb == "watch":
@@ -68,7 +68,7 @@ class RequestMetrics:
                 yield
             return
         yield
-        self._measure(labels, began_s)
+        self._measure(labels, started_s)
 
     def _count(self, labels: tuple[str, ...], status: int) -> None:
         counter = self._counters.get((labels, status))
@@ -77,11 +77,11 @@ class RequestMetrics:
             self._counters[labels, status] = counter
         counter.inc()
 
-    def _measure(self, labels: tuple[str, ...], began_s: float) -> None:
+    def _measure(self, labels: tuple[str, ...], started_s: float) -> None:
         timer = self._timers.get(labels)
         if timer is None:
             timer = self._timers[labels] = self._durations.labels(*labels)
-        timer.observe(self._monotonic_s() - began_s)
+        timer.observe(self._monotonic_s() - started_s)
 
 
 def _labels(target: Target) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.identity.account_tokens import BINDABLE, user_name
+from decube.parts.orchestrator.identity.account_tokens import BINDABLE_KINDS, account_user_name
 from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.model.errors import (
     bad_request,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.options import WriteOptions
 
-REQUESTS: Final = ResourceKind(
+_TOKEN_REQUESTS: Final = ResourceKind(
     group="authentication.k8s.io",
     version="v1",
     resource="tokenrequests",
@@ -39,138 +39,156 @@ REQUESTS: Final = ResourceKind(
     is_namespaced=True,
     verbs=("create",),
 )
-_USUAL_S: Final = 3600
-_MIN_S: Final = 600
-_MAX_S: Final = 1 << 32
-_OF_PODS_S: Final = 3607
-"""What the token volume of a pod asks for. Programs that read its file only once keep working."""
-_EXTENDED_S: Final = 365 * 24 * 3600
+_DEFAULT_EXPIRATION_S: Final = 3600
+_EXPIRATION_S_MIN: Final = 600
+_EXPIRATION_S_MAX: Final = 1 << 32
+_PROJECTED_EXPIRATION_S: Final = 3607
+"""Requested by a pod's default token volume, and extended for programs that read it only once."""
+_EXTENDED_EXPIRATION_S: Final = 365 * 24 * 3600
 
 
-class TokenRequests:
-    """Issues tokens of service accounts."""
+class TokenRequestHandler:
+    """Issues service account tokens."""
 
-    def __init__(self, key: TokenKey, known: Listers, clock: Clock, ids: Ids) -> None:
+    def __init__(self, key: TokenKey, listers: Listers, clock: Clock, ids: Ids) -> None:
         self._key = key
-        self._known = known
+        self._listers = listers
         self._clock = clock
         self._ids = ids
 
-    async def answer(self, target: Target, sent: Object, options: WriteOptions) -> Object:
-        """Return the request with a token in its status. Raises `Refused`."""
+    async def handle(self, target: Target, sent: Object, options: WriteOptions) -> Object:
+        """Return the TokenRequest with a new token in its status. Raises `StatusError`."""
         request = await offload(
-            await weight_of(REQUESTS, sent), decode_request_object, REQUESTS, sent, options
+            await weight_of(_TOKEN_REQUESTS, sent),
+            decode_request_object,
+            _TOKEN_REQUESTS,
+            sent,
+            options,
         )
-        account = await self._known.get(target.kind, *target.place)
+        account = await self._listers.get(target.kind, *target.key)
         if account is None:
             raise not_found(target.kind, target.name)
         now = self._clock.now()
         metadata, spec = _metadata(request["metadata"], account), request["spec"]
         spec["audiences"] = spec.get("audiences") or [ISSUER]
         if spec.get("expirationSeconds") is None:
-            spec["expirationSeconds"] = _USUAL_S
+            spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
         duration_s = spec["expirationSeconds"]
-        _check(request)
-        bound = await self._bound(target, spec.get("boundObjectRef") or {})
-        _check_node(target, options, bound)
-        begins_s = int(now.timestamp())
-        about: dict[str, Any] = {"namespace": target.namespace, "serviceaccount": _named(account)}
-        about |= bound
-        lasts_s = duration_s
-        if "pod" in bound and duration_s == _OF_PODS_S and spec["audiences"] == [ISSUER]:
-            about["warnafter"], lasts_s = begins_s + duration_s, _EXTENDED_S
+        _validate_token_request(request)
+        bound = await self._bound_object_claims(target, spec.get("boundObjectRef") or {})
+        _restrict_node(target, options, bound)
+        issued_s = int(now.timestamp())
+        claims: dict[str, Any] = {
+            "namespace": target.namespace,
+            "serviceaccount": _name_and_uid(account),
+        }
+        claims |= bound
+        lifetime_s = duration_s
+        if (
+            "pod" in bound
+            and duration_s == _PROJECTED_EXPIRATION_S
+            and spec["audiences"] == [ISSUER]
+        ):
+            claims["warnafter"], lifetime_s = issued_s + duration_s, _EXTENDED_EXPIRATION_S
         token = self._key.sign(
             {
                 "aud": spec["audiences"],
-                "exp": begins_s + lasts_s,
-                "iat": begins_s,
+                "exp": issued_s + lifetime_s,
+                "iat": issued_s,
                 "iss": ISSUER,
                 "jti": self._ids.uid(),
-                "kubernetes.io": about,
-                "nbf": begins_s,
-                "sub": user_name(*target.place),
+                "kubernetes.io": claims,
+                "nbf": issued_s,
+                "sub": account_user_name(*target.key),
             }
         )
-        end = rfc3339(now + timedelta(seconds=duration_s))
+        expiration = rfc3339(now + timedelta(seconds=duration_s))
         return {
             **request,
             "metadata": {**metadata, "creationTimestamp": rfc3339(now)},
-            "status": {"token": token, "expirationTimestamp": end},
+            "status": {"token": token, "expirationTimestamp": expiration},
         }
 
-    async def _bound(self, target: Target, wanted: dict[str, str]) -> dict[str, Any]:
-        """Return the claims about the object to which a token is bound. Raises `Refused`."""
-        if not wanted:
+    async def _bound_object_claims(
+        self, target: Target, reference: dict[str, str]
+    ) -> dict[str, Any]:
+        """Resolve `spec.boundObjectRef` to the token's claims about it. Raises `StatusError`."""
+        if not reference:
             return {}
-        title = wanted.get("kind", "")
-        kind = BINDABLE.get(title.lower())
-        if kind is None or (wanted.get("apiVersion"), title) != (kind.api_version, kind.kind):
-            about = f"{wanted.get('apiVersion', '')}, Kind={title}"
-            raise bad_request(f"cannot bind token to object of type {about}")
-        name = wanted.get("name", "")
-        item = await self._known.get(kind, target.namespace if kind.is_namespaced else "", name)
-        if item is None:
+        kind_name = reference.get("kind", "")
+        kind = BINDABLE_KINDS.get(kind_name.lower())
+        if kind is None or (reference.get("apiVersion"), kind_name) != (
+            kind.api_version,
+            kind.kind,
+        ):
+            group_version_kind = f"{reference.get('apiVersion', '')}, Kind={kind_name}"
+            raise bad_request(f"cannot bind token to object of type {group_version_kind}")
+        name = reference.get("name", "")
+        obj = await self._listers.get(kind, target.namespace if kind.is_namespaced else "", name)
+        if obj is None:
             raise not_found(kind, name)
-        uid = item["metadata"]["uid"]
-        if wanted.get("uid", uid) != uid:
-            text = (
-                f"the UID in the bound object reference ({wanted['uid']}) does not match the UID "
+        uid = obj["metadata"]["uid"]
+        if reference.get("uid", uid) != uid:
+            message = (
+                f"the UID in the bound object reference ({reference['uid']}) does not match the UID "
                 "in record. The object might have been deleted and then recreated"
             )
-            raise conflict(kind, name, text)
-        bound = {kind.singular: _named(item)}
-        if kind is BINDABLE["pod"]:
-            if item["spec"].get("serviceAccountName") != target.name:
+            raise conflict(kind, name, message)
+        bound = {kind.singular: _name_and_uid(obj)}
+        if kind is BINDABLE_KINDS["pod"]:
+            if obj["spec"].get("serviceAccountName") != target.name:
                 raise bad_request(
                     f'cannot bind token for serviceaccount "{target.name}" to pod running with '
                     "different serviceaccount name."
                 )
-            if node_name := item["spec"].get("nodeName"):
-                node = await self._known.get(BINDABLE["node"], "", node_name)
-                bound["node"] = {"name": node_name, "uid": ""} if node is None else _named(node)
+            if node_name := obj["spec"].get("nodeName"):
+                node = await self._listers.get(BINDABLE_KINDS["node"], "", node_name)
+                bound["node"] = (
+                    {"name": node_name, "uid": ""} if node is None else _name_and_uid(node)
+                )
         return bound
 
 
-def _check_node(target: Target, options: WriteOptions, bound: dict[str, Any]) -> None:
-    """Give an agent only tokens that end with one of its pods. Raises `Refused`."""
+def _restrict_node(target: Target, options: WriteOptions, bound: dict[str, Any]) -> None:
+    """Let an agent request only tokens that are bound to one of its pods. Raises `StatusError`."""
     node = "" if options.user is None else node_of(options.user)
     if node and ("pod" not in bound or bound.get("node", {}).get("name") != node):
-        text = f'node "{node}" can only request tokens that are bound to a pod on itself'
-        raise forbidden(target.kind, target.name, text)
+        message = f'node "{node}" can only request tokens that are bound to a pod on itself'
+        raise forbidden(target.kind, target.name, message)
 
 
-def _named(item: Object) -> dict[str, str]:
-    return {name: item["metadata"][name] for name in ("name", "uid")}
+def _name_and_uid(obj: Object) -> dict[str, str]:
+    return {name: obj["metadata"][name] for name in ("name", "uid")}
 
 
 def _metadata(given: dict[str, Any], account: Object) -> dict[str, Any]:
-    """Return the metadata of the answer, those of the account. Raises `Refused`."""
-    own = {name: account["metadata"][name] for name in ("name", "namespace", "uid")}
+    """Return the request's metadata with the account's name and uid. Raises `StatusError`."""
+    expected = {name: account["metadata"][name] for name in ("name", "namespace", "uid")}
     for name in ("name", "namespace"):
-        if given.get(name, own[name]) != own[name]:
-            causes = FieldErrors()
-            text = f"must match the service account {name} if specified"
-            causes.invalid(f"metadata.{name}", given[name], text)
-            raise invalid(REQUESTS, own["name"], causes)
-    if given.get("uid", own["uid"]) != own["uid"]:
-        text = (
+        if given.get(name, expected[name]) != expected[name]:
+            errors = FieldErrors()
+            message = f"must match the service account {name} if specified"
+            errors.invalid(f"metadata.{name}", given[name], message)
+            raise invalid(_TOKEN_REQUESTS, expected["name"], errors)
+    if given.get("uid", expected["uid"]) != expected["uid"]:
+        message = (
             f"the UID in the token request ({given['uid']}) does not match the UID of the service "
-            f"account ({own['uid']})"
+            f"account ({expected['uid']})"
         )
-        raise conflict(REQUESTS, own["name"], text)
-    return {**given, **own}
+        raise conflict(_TOKEN_REQUESTS, expected["name"], message)
+    return {**given, **expected}
 
 
-def _check(request: Object) -> None:
-    """Check how long the token will last. Raises `Refused`."""
-    causes, duration_s = FieldErrors(), request["spec"]["expirationSeconds"]
+def _validate_token_request(request: Object) -> None:
+    """Validate `expirationSeconds` and `attestations`. Raises `StatusError`."""
+    errors, duration_s = FieldErrors(), request["spec"]["expirationSeconds"]
     field = "spec.expirationSeconds"
-    if duration_s < _MIN_S:
-        causes.invalid(field, duration_s, "may not specify a duration less than 10 minutes")
-    if duration_s > _MAX_S:
-        causes.invalid(field, duration_s, "may not specify a duration larger than 2^32 seconds")
+    if duration_s < _EXPIRATION_S_MIN:
+        errors.invalid(field, duration_s, "may not specify a duration less than 10 minutes")
+    if duration_s > _EXPIRATION_S_MAX:
+        errors.invalid(field, duration_s, "may not specify a duration larger than 2^32 seconds")
     if attestations := request["spec"].get("attestations"):
-        text = "attestations may only be specified with a webhook bound object reference"
-        causes.invalid("spec.attestations", attestations, text)
-    if causes:
-        raise invalid(REQUESTS, "", causes)
+        message = "attestations may only be specified with a webhook bound object reference"
+        errors.invalid("spec.attestations", attestations, message)
+    if errors:
+        raise invalid(_TOKEN_REQUESTS, "", errors)

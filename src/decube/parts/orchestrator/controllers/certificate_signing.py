@@ -12,7 +12,7 @@ from decube.parts.orchestrator.validation.certificate_requests import CLIENT_SIG
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.identity.user_certificates import UserCertificates
+    from decube.parts.orchestrator.identity.user_certificates import UserCertificateSigner
     from decube.parts.orchestrator.model.metadata import Object
 
 
@@ -21,7 +21,7 @@ class CertificateRequests(OwnChanges):
 
     kind = kind_of("certificates.k8s.io/v1", "CertificateSigningRequest")
 
-    def __init__(self, certificates: UserCertificates) -> None:
+    def __init__(self, certificates: UserCertificateSigner) -> None:
         self._certificates = certificates
 
     def plan(self, item: Object, world: Snapshot) -> Plan:

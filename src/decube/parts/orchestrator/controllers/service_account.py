@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, Remove, change_of
-from decube.parts.orchestrator.identity.account_tokens import token_in_secret
+from decube.parts.orchestrator.identity.account_tokens import legacy_token
 from decube.parts.orchestrator.model.kinds import SECRETS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
 
@@ -71,7 +71,7 @@ class TokenSecrets:
         data = {key: base64.b64encode(text.encode()).decode() for key, text in wanted.items()}
         found = item.get("data", {})
         if not found.get("token"):
-            token = token_in_secret(self._key, account, name)
+            token = legacy_token(self._key, account, name)
             data["token"] = base64.b64encode(token.encode()).decode()
         if data.items() <= found.items() and _UID in annotations:
             return Plan()

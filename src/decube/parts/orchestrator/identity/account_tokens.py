@@ -1,7 +1,7 @@
-"""Tokens of service accounts, and the users that present them.
+"""Authenticates service account tokens.
 
-A token is valid while its account exists, and also the pod, Secret or node to which it is bound.
-The token in a Secret has no end, and is valid only as long as the Secret has it. A restore that
+A token is valid while its account exists, and also the pod, Secret or node that it is bound to. A
+legacy token in a Secret never expires, but is valid only while the Secret holds it. A restore that
 brings one of these objects back does not revive its tokens: see `revocations`.
 """
 
@@ -18,35 +18,35 @@ import msgspec
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, read_jwt, refused
 from decube.access.users import User, groups_of_user
 from decube.parts.orchestrator.identity.token_key import ISSUER
-from decube.parts.orchestrator.model.kinds import SECRETS, SERVICE_ACCOUNTS, kind_of
+from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from decube.access.authentication.jwt import Jwt
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.identity.revocations import Revocations
     from decube.parts.orchestrator.identity.token_key import TokenKey
+    from decube.parts.orchestrator.model.api import ServiceAccount
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
-BINDABLE: Final = {
-    "pod": kind_of("v1", "Pod"),
+BINDABLE_KINDS: Final = {
+    "pod": PODS,
     "secret": SECRETS,
-    "node": kind_of("v1", "Node"),
+    "node": NODES,
 }
-"""The kinds to which a token can be bound, by their names in its claims."""
-_OLD_ISSUER: Final = "kubernetes/serviceaccount"
-_OLD: Final = f"{_OLD_ISSUER}/"
-"""Begins the claims of a token in a Secret."""
-_ABOUT: Final = "authentication.kubernetes.io/"
+"""The kinds that a token can be bound to, by the name of their claim."""
+_LEGACY_ISSUER: Final = "kubernetes/serviceaccount"
+_LEGACY_PREFIX: Final = f"{_LEGACY_ISSUER}/"
+"""The prefix of the claims in a legacy token."""
+_EXTRA_PREFIX: Final = "authentication.kubernetes.io/"
 _LEEWAY_S: Final = 10.0
 _VERIFIED_MAX: Final = 4096
 
 
-class Identified(NamedTuple):
-    """The user of a token, and for which of the wanted audiences it is."""
+class TokenIdentity(NamedTuple):
+    """The user of a token, and the requested audiences that the token is valid for."""
 
     user: User
     audiences: tuple[str, ...]
@@ -56,126 +56,135 @@ class _Meta(msgspec.Struct):
     uid: str = ""
 
 
-class _Stored(msgspec.Struct):
+class _ObjectWithUid(msgspec.Struct):
     metadata: _Meta = msgspec.field(default_factory=_Meta)
 
 
-_DECODER: Final = msgspec.json.Decoder(_Stored)
+_DECODER: Final = msgspec.json.Decoder(_ObjectWithUid)
 
 
-class AccountTokens:
-    """Checks tokens. Their signatures are checked once."""
+class ServiceAccountAuthenticator:
+    """Authenticates service account tokens, and caches verified signatures."""
 
     def __init__(
-        self, key: TokenKey, known: Listers, revocations: Revocations, clock: Clock
+        self, key: TokenKey, listers: Listers, revocations: Revocations, clock: Clock
     ) -> None:
         self._revocations = revocations
         self.key = key
-        self._known = known
+        self._listers = listers
         self._clock = clock
         self._verified: dict[bytes, Jwt] = {}
 
-    async def identify(self, text: str, audiences: Sequence[str] = (ISSUER,)) -> Identified | None:
-        """Return the user of a token; None if others issued it. Raises `Unauthenticated`."""
-        token = self._read(text)
+    async def identify(
+        self, encoded: str, audiences: Sequence[str] = (ISSUER,)
+    ) -> TokenIdentity | None:
+        """Authenticate a token; return None if it has another issuer. Raises `Unauthenticated`."""
+        token = self._verify_signature(encoded)
         if token is None:
             return None
         claims = token.claims
-        for_whom = token.texts_of("aud") or [ISSUER]
-        wanted = tuple(one for one in for_whom if one in audiences)
-        if not wanted:
-            raise refused(f"it is for the audiences {for_whom}, not for {list(audiences)}")
-        if claims["iss"] == _OLD_ISSUER:
-            return Identified(await self._user_of_secret(claims, text), wanted)
-        end_s = token.end_s(self._clock.now().timestamp(), _LEEWAY_S)
-        return Identified(await self._user_of(claims, end_s), wanted)
+        token_audiences = token.texts_of("aud") or [ISSUER]
+        matched = tuple(audience for audience in token_audiences if audience in audiences)
+        if not matched:
+            raise refused(f"it is for the audiences {token_audiences}, not for {list(audiences)}")
+        if claims["iss"] == _LEGACY_ISSUER:
+            return TokenIdentity(await self._user_of_legacy_token(claims, encoded), matched)
+        expires_s = token.end_s(self._clock.now().timestamp(), _LEEWAY_S)
+        return TokenIdentity(await self._user_of_bound_token(claims, expires_s), matched)
 
-    def _read(self, text: str) -> Jwt | None:
-        digest = sha256(text.encode(errors="surrogateescape")).digest()
-        if known := self._verified.get(digest):
-            return known
-        if text.count(".") != 2 or len(text) > TOKEN_LENGTH_MAX:  # noqa: PLR2004 - as in every JWT
+    def _verify_signature(self, encoded: str) -> Jwt | None:
+        digest = sha256(encoded.encode(errors="surrogateescape")).digest()
+        if cached := self._verified.get(digest):
+            return cached
+        if encoded.count(".") != 2 or len(encoded) > TOKEN_LENGTH_MAX:  # noqa: PLR2004 - as in every JWT
             return None
-        token = read_jwt(text)
-        if token.text_of("iss") not in (ISSUER, _OLD_ISSUER):
+        token = read_jwt(encoded)
+        if token.text_of("iss") not in (ISSUER, _LEGACY_ISSUER):
             return None
-        if not self.key.signed(token):
+        if not self.key.has_signed(token):
             raise refused("its signature is wrong")
         if len(self._verified) >= _VERIFIED_MAX:
             self._verified.clear()
         self._verified[digest] = token
         return token
 
-    async def _user_of(self, claims: dict[str, Any], end_s: float) -> User:
-        """Return the user, if everything to which the token is bound still exists."""
-        about = claims["kubernetes.io"]
-        namespace, account = about["namespace"], about["serviceaccount"]
-        await self._check(SERVICE_ACCOUNTS, namespace, account, claims["iat"])
+    async def _user_of_bound_token(self, claims: dict[str, Any], expires_s: float) -> User:
+        """Return the token's user, if its account and its bound object still exist."""
+        private_claims = claims["kubernetes.io"]
+        namespace, account = private_claims["namespace"], private_claims["serviceaccount"]
+        await self._require_object(SERVICE_ACCOUNTS, namespace, account, claims["iat"])
         extra = {"credential-id": f"JTI={claims['jti']}"}
-        for name, kind in BINDABLE.items():
-            if (bound := about.get(name)) is None:
+        for name, kind in BINDABLE_KINDS.items():
+            if (bound := private_claims.get(name)) is None:
                 continue
-            # The node of a pod is only a fact about it.
-            if name != "node" or "pod" not in about:
-                await self._check(
+            # In a pod-bound token, the node claim is only informational.
+            if name != "node" or "pod" not in private_claims:
+                await self._require_object(
                     kind, namespace if kind.is_namespaced else "", bound, claims["iat"]
                 )
             if name != "secret":
-                extra |= {f"{name}-{part}": bound[part] for part in ("name", "uid") if bound[part]}
+                extra |= {
+                    f"{name}-{field}": bound[field] for field in ("name", "uid") if bound[field]
+                }
         return User(
             name=claims["sub"],
             uid=account["uid"],
             groups=groups_of_account(namespace),
             method="jwt",
             credential=claims["jti"],
-            expires_at_s=end_s,
-            extra=tuple((f"{_ABOUT}{name}", (value,)) for name, value in sorted(extra.items())),
+            expires_at_s=expires_s,
+            extra=tuple(
+                (f"{_EXTRA_PREFIX}{name}", (value,)) for name, value in sorted(extra.items())
+            ),
         )
 
-    async def _user_of_secret(self, claims: dict[str, Any], text: str) -> User:
-        """Return the user, if the Secret still has the token."""
-        namespace, name = claims[f"{_OLD}namespace"], claims[f"{_OLD}secret.name"]
-        secret = await self._known.get(SECRETS, namespace, name)
+    async def _user_of_legacy_token(self, claims: dict[str, Any], encoded: str) -> User:
+        """Return the user of a legacy token, if its Secret still holds it."""
+        namespace, name = (
+            claims[f"{_LEGACY_PREFIX}namespace"],
+            claims[f"{_LEGACY_PREFIX}secret.name"],
+        )
+        secret = await self._listers.get(SECRETS, namespace, name)
         stored = "" if secret is None else secret.get("data", {}).get("token", "")
-        if secret is None or not hmac.compare_digest(base64.b64decode(stored), text.encode()):
+        if secret is None or not hmac.compare_digest(base64.b64decode(stored), encoded.encode()):
             raise refused("its Secret does not have it any more")
-        # Such a token does not say when it was issued.
+        # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        await self._check(SECRETS, namespace, metadata, issued_s)
-        uid = claims[f"{_OLD}service-account.uid"]
-        account = {"name": claims[f"{_OLD}service-account.name"], "uid": uid}
-        await self._check(SERVICE_ACCOUNTS, namespace, account, issued_s)
+        await self._require_object(SECRETS, namespace, metadata, issued_s)
+        uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
+        account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
+        await self._require_object(SERVICE_ACCOUNTS, namespace, account, issued_s)
         groups = groups_of_account(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _check(
-        self, kind: ResourceKind, namespace: str, wanted: dict[str, str], issued_s: float
+    async def _require_object(
+        self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any], issued_s: float
     ) -> None:
-        row = await self._known.row(kind, namespace, wanted["name"])
-        if row is None or _DECODER.decode(row.value).metadata.uid != wanted["uid"]:
-            raise refused(f"its {kind.singular} {wanted['name']} does not exist any more")
+        row = await self._listers.row(kind, namespace, reference["name"])
+        if row is None or _DECODER.decode(row.value).metadata.uid != reference["uid"]:
+            raise refused(f"its {kind.singular} {reference['name']} does not exist any more")
         if issued_s < await self._revocations.revoked_before_s(row):
             raise refused(f"it was revoked before a restore brought its {kind.singular} back")
 
 
-def token_in_secret(key: TokenKey, account: Object, secret: str) -> str:
-    """Return the token that a Secret has for an account. It has no end."""
+def legacy_token(key: TokenKey, account: ServiceAccount, secret: str) -> str:
+    """Return the non-expiring token for a Secret of the type `service-account-token`."""
     metadata = account["metadata"]
     return key.sign(
         {
-            "iss": _OLD_ISSUER,
-            f"{_OLD}namespace": metadata["namespace"],
-            f"{_OLD}secret.name": secret,
-            f"{_OLD}service-account.name": metadata["name"],
-            f"{_OLD}service-account.uid": metadata["uid"],
-            "sub": user_name(metadata["namespace"], metadata["name"]),
+            "iss": _LEGACY_ISSUER,
+            f"{_LEGACY_PREFIX}namespace": metadata["namespace"],
+            f"{_LEGACY_PREFIX}secret.name": secret,
+            f"{_LEGACY_PREFIX}service-account.name": metadata["name"],
+            f"{_LEGACY_PREFIX}service-account.uid": metadata["uid"],
+            "sub": account_user_name(metadata["namespace"], metadata["name"]),
         }
     )
 
 
-def user_name(namespace: str, name: str) -> str:
-    """Return the name of an account as a user."""
+def account_user_name(namespace: str, name: str) -> str:
+    """Return the user name of a service account."""
     return f"system:serviceaccount:{namespace}:{name}"
 
 

@@ -1,10 +1,10 @@
-"""The files by which the server and its administrator identify themselves.
+"""The TLS files and the admin kubeconfig in a server's data directory.
 
-    kubernetes/ca.crt         the authority, which follows from the identity secret
-    kubernetes/server.*       the certificate of the API
-    kubernetes/kubeconfig     an administrator's access, for the owner of the directory
+    kubernetes/ca.crt         the CA certificate, derived from the identity secret
+    kubernetes/server.*       the serving certificate and key of the API
+    kubernetes/kubeconfig     cluster-admin credentials, for the owner of the directory
 
-Servers with the same secret have the same authority, so clients can use any of them.
+Servers with the same secret have the same CA, so clients can use any of them.
 """
 
 from __future__ import annotations
@@ -36,42 +36,42 @@ if TYPE_CHECKING:
 
 DIRECTORY: Final = "kubernetes"
 
-_AUTHORITY: Final = "DeCube Kubernetes"
+_CA_NAME: Final = "DeCube Kubernetes"
 _ADMINISTRATOR: Final = "decube-admin"
-_VALID: Final = timedelta(days=365)
+_VALIDITY: Final = timedelta(days=365)
 
 
-class Identity(NamedTuple):
-    """What the servers of a store share: a secret, and the certificate of its authority."""
+class ClusterIdentity(NamedTuple):
+    """The identity secret that all servers of a store share, and the CA certificate in PEM."""
 
     secret: str
-    authority: str
+    ca_pem: str
 
 
 class IdentityFiles:
-    """The files of one server, in its data directory. Writing them raises `OSError`."""
+    """Writes a server's TLS files and admin kubeconfig. Its methods raise `OSError`."""
 
     def __init__(self, data_directory: Path, secret: str) -> None:
-        """Create their directory. `secret` is the identity secret of the cluster."""
+        """Create the directory. `secret` is the identity secret of the cluster."""
         self._directory = data_directory / DIRECTORY
         self._directory.mkdir(mode=0o700, exist_ok=True)
         self.secret = secret
         self.kubeconfig = self._directory / "kubeconfig"
 
-    def identity(self) -> Identity:
-        """Return what other servers with the same secret have, too."""
-        return Identity(self.secret, derive(self.secret).certificate.decode())
+    def identity(self) -> ClusterIdentity:
+        """Return the cluster's secret and CA certificate."""
+        return ClusterIdentity(self.secret, derive_ca(self.secret).certificate.decode())
 
     def write_tls(self, hosts: Sequence[str], now: datetime) -> ListenerTls:
-        """Issue the certificate of the API for these names and addresses.
+        """Issue and write the serving certificate for `hosts`, and return the listener's settings.
 
-        Clients can have a certificate of the authority.
+        The listener accepts client certificates that the CA has signed.
         """
-        replace_file(self._directory / "ca.crt", derive(self.secret).certificate, mode=0o644)
+        replace_file(self._directory / "ca.crt", derive_ca(self.secret).certificate, mode=0o644)
         certificate, key = (self._directory / f"server.{suffix}" for suffix in ("crt", "key"))
-        made = self._issue(LeafRequest("kube-apiserver", hosts, server=True, client=True), now)
-        replace_file(key, made.private_key)
-        replace_file(certificate, made.certificate, mode=0o644)
+        issued = self._issue(LeafRequest("kube-apiserver", hosts, server=True, client=True), now)
+        replace_file(key, issued.private_key)
+        replace_file(certificate, issued.certificate, mode=0o644)
         return ListenerTls(
             certificate=NamedFile(certificate, "orchestrator"),
             private_key=NamedFile(key, "orchestrator"),
@@ -80,19 +80,21 @@ class IdentityFiles:
         )
 
     def write_kubeconfig(self, address: str, now: datetime) -> CertificateFacts:
-        """Write the access of an administrator, and return its certificate."""
+        """Write the admin kubeconfig with a new client certificate, and return its details."""
         request = LeafRequest(
             _ADMINISTRATOR, (), server=False, client=True, groups=(ADMINISTRATORS,)
         )
-        made, trusted = self._issue(request, now), derive(self.secret).certificate
-        replace_file(self.kubeconfig, kubeconfig(address, trusted, made, user=_ADMINISTRATOR))
-        return facts_of(read_certificates(made.certificate)[0])
+        issued, ca_pem = self._issue(request, now), derive_ca(self.secret).certificate
+        replace_file(self.kubeconfig, kubeconfig(address, ca_pem, issued, user=_ADMINISTRATOR))
+        return facts_of(read_certificates(issued.certificate)[0])
 
     def _issue(self, request: LeafRequest, now: datetime) -> Issued:
-        return issue(derive(self.secret).signer(), request, Validity(now, _VALID, WRONG_TIME_ZONE))
+        return issue(
+            derive_ca(self.secret).signer(), request, Validity(now, _VALIDITY, WRONG_TIME_ZONE)
+        )
 
 
 @cache
-def derive(secret: str) -> Issued:
-    """Return the authority that belongs to a secret. Its key needs much computation."""
-    return derive_authority(_AUTHORITY, secret)
+def derive_ca(secret: str) -> Issued:
+    """Derive the cluster's CA from the identity secret. Cached, because it is expensive."""
+    return derive_authority(_CA_NAME, secret)

@@ -1,7 +1,7 @@
-"""Tokens by which new nodes join: `ID.SECRET.HASH`.
+"""Join tokens, with which new nodes get their certificate: `ID.SECRET.HASH`.
 
-The last part is the hash of the authority's certificate, so that an agent trusts the right server
-from its first request. A Secret in `kube-system` has the hash of the secret, and the end.
+`HASH` is the fingerprint of the CA certificate, so that an agent can verify the server from its
+first request. A Secret in `kube-system` stores the hash of `SECRET` and the expiry.
 """
 
 from __future__ import annotations
@@ -23,13 +23,14 @@ from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptio
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import Secret
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 
 _NAMESPACE: Final = "kube-system"
-_START: Final = "node-token-"
-_TYPE: Final = "decube.io/node-token"
+_NAME_PREFIX: Final = "node-token-"
+_SECRET_TYPE: Final = "decube.io/node-token"  # noqa: S105 - a type, not a secret
 TTL_S_MAX: Final = 7 * 24 * 3600
 
 
@@ -42,66 +43,72 @@ class _StoredToken(msgspec.Struct):
 
 
 class JoinTokens:
-    """Creates and checks tokens."""
+    """Creates and verifies join tokens."""
 
-    def __init__(self, resources: Registry, known: Listers, clock: Clock, digest: str) -> None:
-        self._resources = resources
-        self._known = known
+    def __init__(
+        self, registry: Registry, listers: Listers, clock: Clock, ca_fingerprint: str
+    ) -> None:
+        self._registry = registry
+        self._listers = listers
         self._clock = clock
-        self._digest = digest
+        self._ca_fingerprint = ca_fingerprint
 
     async def create(self, node: str, ttl_s: int) -> Object:
-        """Return a new token, for a node or, without a name, for any new one."""
+        """Create a token for the named node or, with an empty name, for any new node."""
         await self._remove_expired()
         token_id, secret = secrets.token_hex(5), secrets.token_urlsafe(24)
-        ends = rfc3339(self._clock.now() + timedelta(seconds=ttl_s))
-        texts = {"hash": _hash(secret), "expires": ends, "node": node}
-        item = {
-            "metadata": {"name": f"{_START}{token_id}", "namespace": _NAMESPACE},
-            "type": _TYPE,
+        expires = rfc3339(self._clock.now() + timedelta(seconds=ttl_s))
+        fields = {"hash": _hash(secret), "expires": expires, "node": node}
+        stored = {
+            "metadata": {"name": f"{_NAME_PREFIX}{token_id}", "namespace": _NAMESPACE},
+            "type": _SECRET_TYPE,
             "data": {
-                name: base64.b64encode(text.encode()).decode() for name, text in texts.items()
+                name: base64.b64encode(value.encode()).decode() for name, value in fields.items()
             },
         }
-        await self._resources.create(SECRETS, item, WriteOptions())
-        return {"token": f"{token_id}.{secret}.{self._digest}", "expires": ends, "node": node}
+        await self._registry.create(SECRETS, stored, WriteOptions())
+        return {
+            "token": f"{token_id}.{secret}.{self._ca_fingerprint}",
+            "expires": expires,
+            "node": node,
+        }
 
-    async def check(self, token: str, node: str, *, is_rejoining: bool = False) -> None:
-        """Refuse a token that is not valid for a new node of this name. Raises `StatusError`.
+    async def verify(self, token: str, node: str, *, is_rejoining: bool = False) -> None:
+        """Raise `StatusError` unless a token lets a new node of this name join.
 
-        The name may be in use only if the machine has proved to be that node.
+        The name may be in use only if the machine has proved to be that node (`is_rejoining`).
         """
         token_id, _, rest = token.partition(".")
         secret, _, _ = rest.partition(".")
-        found = await self._known.get(SECRETS, _NAMESPACE, f"{_START}{token_id}")
-        stored = None if found is None else _read(found)
+        token_secret = await self._listers.get(SECRETS, _NAMESPACE, f"{_NAME_PREFIX}{token_id}")
+        stored = None if token_secret is None else _decode_token(token_secret)
         if stored is None or not hmac.compare_digest(stored.hash.encode(), _hash(secret).encode()):
             raise StatusError("Unauthorized", "the token is not valid")
         if stored.expires <= self._clock.now():
-            text = "the token has expired: create another with `decube nodes token create`"
-            raise StatusError("Unauthorized", text)
+            message = "the token has expired: create another with `decube nodes token create`"
+            raise StatusError("Unauthorized", message)
         if stored.node not in ("", node):
             raise StatusError("Forbidden", f'the token is only for a node named "{stored.node}"')
-        if not is_rejoining and await self._known.get(NODES, "", node) is not None:
-            text = f'node "{node}" exists: delete it first, or give this machine another name'
-            raise StatusError("AlreadyExists", text)
+        if not is_rejoining and await self._listers.get(NODES, "", node) is not None:
+            message = f'node "{node}" exists: delete it first, or give this machine another name'
+            raise StatusError("AlreadyExists", message)
 
     async def _remove_expired(self) -> None:
-        for item in await self._known.all(SECRETS, _NAMESPACE):
-            stored = _read(item)
+        for secret in await self._listers.all(SECRETS, _NAMESPACE):
+            stored = _decode_token(secret)
             if stored is not None and stored.expires <= self._clock.now():
-                options = DeleteOptions(preconditions={"uid": item["metadata"]["uid"]})
-                name = item["metadata"]["name"]
-                await self._resources.delete(SECRETS, _NAMESPACE, name, options)
+                options = DeleteOptions(preconditions={"uid": secret["metadata"]["uid"]})
+                name = secret["metadata"]["name"]
+                await self._registry.delete(SECRETS, _NAMESPACE, name, options)
 
 
-def is_join_token(secret: Object) -> bool:
-    """Return whether a Secret has the type of a token. Only administrators may write those."""
-    return secret.get("type") == _TYPE
+def is_join_token(secret: Secret | Object) -> bool:
+    """Return whether a Secret is a join token, which only cluster-admins may write."""
+    return secret.get("type") == _SECRET_TYPE
 
 
-def holder_of(token: str) -> User:
-    """Return the user of a valid token for the audit log, named as with Kubernetes' tokens."""
+def bootstrap_user(token: str) -> User:
+    """Return the user that a join token represents in the audit log, as for bootstrap tokens."""
     token_id = token.partition(".")[0]
     name, groups = f"system:bootstrap:{token_id}", ("system:bootstrappers",)
     return User(name=name, groups=groups, method="token", credential=token_id)
@@ -111,13 +118,13 @@ def _hash(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
-def _read(secret: Object) -> _StoredToken | None:
+def _decode_token(secret: Secret) -> _StoredToken | None:
     """Return the token in a Secret; None for other Secrets, and for malformed data."""
     if not is_join_token(secret):
         return None
     try:
         data = secret.get("data", {})
-        texts = {name: base64.b64decode(value).decode() for name, value in data.items()}
-        return msgspec.convert(texts, _StoredToken)
+        fields = {name: base64.b64decode(value).decode() for name, value in data.items()}
+        return msgspec.convert(fields, _StoredToken)
     except ValueError:
         return None

@@ -1,4 +1,4 @@
-"""Signs the certificates by which agents identify themselves."""
+"""Signs the client certificates of nodes, and of users with an approved CSR."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cryptography.x509.oid import NameOID
 
 from decube.kit.certificate_authority import WRONG_TIME_ZONE, LeafRequest, Validity, certify
 from decube.kit.certificates import fingerprint_of, read_certificates, read_request
-from decube.parts.orchestrator.identity.files import derive
+from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
 
@@ -20,45 +20,42 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.kit.certificate_authority import Authority
-_VALID: Final = timedelta(days=90)
+_NODE_VALIDITY: Final = timedelta(days=90)
 
 
-class NodeCertificates:
-    """The authority of the Kubernetes API, for nodes."""
+class NodeCertificateSigner:
+    """Signs the client certificates of agents with the cluster's CA."""
 
     def __init__(self, secret: str) -> None:
         self._secret = secret
 
     @property
-    def authority(self) -> bytes:
-        """The certificate that agents trust."""
-        return self._authority.certificate.public_bytes(serialization.Encoding.PEM)
+    def ca_pem(self) -> bytes:
+        """The CA certificate in PEM."""
+        return self._ca.certificate.public_bytes(serialization.Encoding.PEM)
 
     @property
-    def digest(self) -> str:
-        """The hash of that certificate, which is part of each token."""
-        return fingerprint_of(self._authority.certificate)
+    def ca_fingerprint(self) -> str:
+        """The fingerprint of the CA certificate, which is part of each join token."""
+        return fingerprint_of(self._ca.certificate)
 
     def sign(self, node: str, request: str, now: datetime) -> str:
-        """Return a certificate for the key of a request, whose subject is ignored.
-
-        Raises `Refused`.
-        """
+        """Sign the key of a CSR as a node, ignoring the CSR's subject. Raises `StatusError`."""
         try:
-            found = read_request(request.encode())
+            csr = read_request(request.encode())
         except ValueError as error:
             raise bad_request(str(error)) from error
-        wanted = LeafRequest(
+        leaf = LeafRequest(
             f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
         )
-        validity = Validity(now, _VALID, WRONG_TIME_ZONE)
-        return certify(self._authority, wanted, validity, found.public_key()).decode()
+        validity = Validity(now, _NODE_VALIDITY, WRONG_TIME_ZONE)
+        return certify(self._ca, leaf, validity, csr.public_key()).decode()
 
     def is_same_node(self, node: str, request: str, previous: str) -> bool:
-        """Return whether a request was signed with the key of an earlier certificate of a node."""
+        """Return whether a CSR has the same key as `previous`, an earlier certificate of a node."""
         try:
             certificate = read_certificates(previous.encode())[0]
-            certificate.verify_directly_issued_by(self._authority.certificate)
+            certificate.verify_directly_issued_by(self._ca.certificate)
             key = read_request(request.encode()).public_key()
         except (InvalidSignature, ValueError, TypeError):
             return False
@@ -67,5 +64,5 @@ class NodeCertificates:
         return is_node and key == certificate.public_key()
 
     @cached_property
-    def _authority(self) -> Authority:
-        return derive(self._secret).signer()
+    def _ca(self) -> Authority:
+        return derive_ca(self._secret).signer()

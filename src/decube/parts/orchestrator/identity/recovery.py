@@ -1,13 +1,12 @@
-"""Plans which Kubernetes credentials and bindings of restored data stay valid. Pure.
+"""Plans which Kubernetes credentials and RBAC bindings stay valid after a restore. Does no IO.
 
-| deleted since the snapshot | after the restore |
-|---|---|
-| service account, pod, Secret | is back, but its old tokens stay revoked (`revocations`) |
-| node | stays deleted, with its pods, whose Secrets its certificate could read |
-| join token | stays deleted; without complete later data, all are deleted |
+    deleted since the snapshot     after the restore
+    service account, pod, Secret   is back, but its old tokens stay revoked (`revocations`)
+    node                           stays deleted with its pods, whose Secrets it could read
+    join token                     stays deleted; all are, if the later data is incomplete
 
-Roles and bindings outlive a restore in place. Those of a namespace that it removes are deleted, so
-that they do not apply to the next namespace with that name.
+Roles and bindings survive a restore in place. If the restore removes their namespace they are
+deleted, so that they do not apply to a later namespace of the same name.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ PODS: Final = f"{ROOT}pods/".encode()
 SYSTEM_NAMESPACE: Final = _NAMESPACES + b"kube-system"
 """Exists in each store on which the orchestrator ran. Its uid identifies the cluster."""
 SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
-"""The plan reads the `summary` of these rows."""
+"""The prefixes of the rows that the plan reads only as a `summary`."""
 PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
 _PERMANENT: Final = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
 _TOKEN_TYPE: Final = "kubernetes.io/service-account-token"  # noqa: S105 - a type
@@ -68,7 +67,7 @@ class _Object(msgspec.Struct):
 
 
 class _Summary(msgspec.Struct, array_like=True):
-    """`identity` changes when the tokens that are bound to an object end."""
+    """The fields of a row that the plan needs. A changed `identity` revokes the bound tokens."""
 
     identity: str
     node: str = ""
@@ -81,7 +80,7 @@ _SUMMARIES: Final = msgspec.json.Decoder(_Summary)
 
 
 def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
-    """Return what the plan needs of a row. A row that cannot be read changes with each write."""
+    """Reduce a row to a `_Summary`. An unreadable row gets the hash of its value as identity."""
     try:
         item = _OBJECTS.decode(value)
         if item.encrypted and encryption is not None:
@@ -97,18 +96,18 @@ def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
 
 
 def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Add to a plan what keeps revoked credentials revoked, and removes orphaned bindings."""
+    """Plan the writes that keep revoked credentials revoked and remove orphaned bindings."""
     restored, later = rollback.restored, rollback.later or {}
     # In another cluster, or an emptied store, an absent object was never revoked.
     is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
         SYSTEM_NAMESPACE
     )
-    _plan_records(rollback, plan)
+    _plan_earlier_revocations(rollback, plan)
     for key in below(_JOIN_TOKENS, restored):
         if not (is_related and rollback.is_complete and key in later):
             plan.writes[key] = None
-            text = "is deleted: `decube nodes token create` creates a new one"
-            plan.report("join-token", name_in(key, _JOIN_TOKENS), "revoked", text)
+            message = "is deleted: `decube nodes token create` creates a new one"
+            plan.report("join-token", name_in(key, _JOIN_TOKENS), "revoked", message)
     if is_related:
         _plan_nodes(restored, later, plan)
         _plan_revocations(rollback, later, plan)
@@ -123,21 +122,23 @@ def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
                 and key not in plan.writes
                 and not plan.writes.get(revocation_key(key))
             ):
-                what = "certificate" if prefix == _NODES else "token"
-                plan.report(kind, name_in(key, prefix), "valid", f"its {what} is valid")
+                credential = "certificate" if prefix == _NODES else "token"
+                plan.report(kind, name_in(key, prefix), "valid", f"its {credential} is valid")
 
 
 def revoke_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Add to a plan the revocation of the tokens of all service accounts."""
+    """Plan the revocation of all service account tokens."""
     for key in below(_ACCOUNTS, rollback.restored):
         _revoke(key, rollback, plan)
     plan.consequences = [
-        item for item in plan.consequences if (item.kind, item.outcome) != ("secret", "valid")
+        consequence
+        for consequence in plan.consequences
+        if (consequence.kind, consequence.outcome) != ("secret", "valid")
     ]
 
 
-def _plan_records(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Keep the records of earlier restores, as far as their objects exist."""
+def _plan_earlier_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Keep the revocation records of earlier restores for the objects that still exist."""
     records = below(REVOCATIONS, rollback.restored) | below(REVOCATIONS, rollback.later)
     for key, value in records.items():
         exists = ROOT.encode() + key.removeprefix(REVOCATIONS) in rollback.restored
@@ -158,8 +159,8 @@ def _plan_nodes(
         if holder.decode(errors="replace") in deleted:
             plan.writes[key] = None
     for key in sorted(below(_NODES, later).keys() - restored.keys()):
-        text = "has joined since the snapshot: restart its agent, which registers it again"
-        plan.report("node", name_in(key, _NODES), "removed", text)
+        message = "has joined since the snapshot: restart its agent, which registers it again"
+        plan.report("node", name_in(key, _NODES), "removed", message)
 
 
 def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan) -> None:
@@ -171,15 +172,15 @@ def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: Re
                 continue
             _revoke(key, rollback, plan)
             if prefix == _ACCOUNTS:
-                text = "is back, but its earlier tokens stay revoked"
-                plan.report("serviceaccount", name_in(key, prefix), "revoked", text)
+                message = "is back, but its earlier tokens stay revoked"
+                plan.report("serviceaccount", name_in(key, prefix), "revoked", message)
             elif item.is_token:
-                text = "its token stays revoked: create the Secret again for a new one"
-                plan.report("secret", name_in(key, prefix), "revoked", text)
+                message = "its token stays revoked: create the Secret again for a new one"
+                plan.report("secret", name_in(key, prefix), "revoked", message)
 
 
 def _revoke(key: bytes, rollback: Rollback, plan: RecoveryPlan) -> None:
-    # Tokens say only in which second they were issued.
+    # The `iat` claim has a resolution of one second.
     plan.not_before_s = math.floor(rollback.now.timestamp()) + 1
     plan.writes[revocation_key(key)] = b"%d" % plan.not_before_s
 
@@ -206,8 +207,8 @@ def _plan_bindings(
         kept = [subject for subject in subjects if _namespace_of(subject) not in removed]
         if kept != subjects:
             plan.writes[key] = msgspec.json.encode({**item, "subjects": kept})
-            text = "loses the service accounts of namespaces that the snapshot lacks"
-            plan.report(kind, name, "revoked", text)
+            message = "loses the service accounts of namespaces that the snapshot lacks"
+            plan.report(kind, name, "revoked", message)
 
 
 def _namespace_of(subject: object) -> str:

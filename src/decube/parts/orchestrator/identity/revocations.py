@@ -34,16 +34,16 @@ class _Lookup(NamedTuple):
 
 
 def revocation_key(key: bytes) -> bytes:
-    """Return the key of the record about the object with a key."""
+    """Return the key of the revocation record for the object stored at `key`."""
     return REVOCATIONS + key.removeprefix(ROOT.encode())
 
 
 class Revocations:
-    """Reads the records, and caches the result for each version of an object.
+    """Reads revocation records, and caches the result for each version of an object.
 
-    A restore reloads all objects, and its records reach a standby a moment later. So a result
-    expires after a second at first, and ever later while its object stays the same: open watches
-    check their tokens twice a second.
+    A restore reloads all objects, but its records reach a standby slightly later. So a cached
+    result expires after a second at first, and lasts longer while its object is unchanged: open
+    watches check their tokens twice a second.
     """
 
     def __init__(self, store: Store, clock: Clock) -> None:
@@ -54,16 +54,16 @@ class Revocations:
     async def revoked_before_s(self, row: KeyValue) -> float:
         """Return the time before which the tokens bound to an object are revoked, or 0."""
         now_s = self._clock.monotonic_s()
-        known = self._lookups.get(row.key)
+        cached = self._lookups.get(row.key)
         first_read_s = now_s
-        if known is not None and known.row is row:
-            if now_s < known.expires_s:
-                return known.revoked_before_s
-            first_read_s = known.first_read_s
+        if cached is not None and cached.row is row:
+            if now_s < cached.expires_s:
+                return cached.revoked_before_s
+            first_read_s = cached.first_read_s
         request = RangeRequest(range=KeyRange(revocation_key(row.key)), serializable=True)
-        found = (await self._store.range(request)).kvs
+        records = (await self._store.range(request)).kvs
         try:
-            before_s: float = int(found[0].value) if found else 0
+            before_s: float = int(records[0].value) if records else 0
         except ValueError:
             before_s = math.inf  # a damaged record must not revive tokens
         if len(self._lookups) >= _CACHED_MAX:

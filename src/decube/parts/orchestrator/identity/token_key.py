@@ -1,7 +1,7 @@
-"""The key that signs the tokens of service accounts. It follows from the orchestrator's secret.
+"""The key that signs service account tokens, derived from the identity secret.
 
-So all servers with the same secret accept each other's tokens. Others check them with the published
-key, as they do with any OpenID issuer.
+All servers with the same secret accept each other's tokens. Third parties verify them with the
+published JWKS, as for any OpenID issuer.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _ALGORITHM: Final = "ES256"
 
 
 class TokenKey:
-    """Signs claims, and checks signatures."""
+    """Signs service account tokens with ES256, and verifies their signatures."""
 
     def __init__(self, secret: str) -> None:
         key = derive_key(_PURPOSE, secret)
@@ -43,20 +43,20 @@ class TokenKey:
         self._key = ECKey.import_key(private, {"use": "sig", "kid": self._id, "alg": _ALGORITHM})
 
     def sign(self, claims: dict[str, Any]) -> str:
-        """Return a token with these claims."""
+        """Return a signed JWT with these claims."""
         return jwt.encode({"alg": _ALGORITHM, "kid": self._id}, claims, self._key)
 
-    def signed(self, token: Jwt) -> bool:
-        """Return whether this key made the signature of a token."""
+    def has_signed(self, token: Jwt) -> bool:
+        """Return whether a token has a valid signature by this key."""
         return token.key_id == self._id and token.is_signed_by(self._key)
 
     def key_set(self) -> dict[str, Any]:
-        """Return the public key for others."""
+        """Return the public key as a JWKS."""
         return {"keys": [self._key.as_dict(private=False)]}
 
 
 def openid_configuration(address: str) -> dict[str, Any]:
-    """Return what the issuer says about itself. `address` is that of the API."""
+    """Return the OpenID discovery document, for the API at `address`."""
     return {
         "issuer": ISSUER,
         "jwks_uri": f"https://{address}{KEYS_PATH}",

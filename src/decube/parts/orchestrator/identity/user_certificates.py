@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cryptography.x509.oid import NameOID
 
@@ -24,36 +24,41 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.kit.certificate_authority import Authority
-_VALID: Final = timedelta(days=365)
-_VALID_MIN: Final = timedelta(minutes=10)
+    from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
+_USER_VALIDITY_MAX: Final = timedelta(days=365)
+_USER_VALIDITY_MIN: Final = timedelta(minutes=10)
 _CLIENT_AUTH: Final = "client auth"
 _USAGES: Final = frozenset({_CLIENT_AUTH, "digital signature", "key encipherment"})
 
 
-class UserCertificates:
-    """The authority of the Kubernetes API, for users. It is asked for at the first signature."""
+class UserCertificateSigner:
+    """The signer `kubernetes.io/kube-apiserver-client`. The CA is loaded on first use.
 
-    def __init__(self, authority: Callable[[], Authority]) -> None:
-        self._authority = authority
+    The CSR's subject names the user and the groups. `system:masters` is rejected, because RBAC
+    could not restrict such a certificate.
+    """
 
-    def sign(self, spec: dict[str, Any], now: datetime) -> str:
-        """Return the certificate for a request, as in its status. Raises `Invalid`."""
-        _check_usages(spec.get("usages") or ())
-        found = parse_client_csr(spec["request"])
-        names = found.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    def __init__(self, load_ca: Callable[[], Authority]) -> None:
+        self._load_ca = load_ca
+
+    def sign(self, spec: CertificateSigningRequestSpec, now: datetime) -> str:
+        """Sign a CSR, and return the value for `status.certificate`. Raises `Invalid`."""
+        _validate_usages(spec.get("usages") or ())
+        csr = parse_client_csr(spec["request"])
+        names = csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         if not names:
             raise Invalid("the certificate request has no common name")
-        wanted = LeafRequest(
-            str(names[0].value), (), server=False, client=True, groups=requested_groups(found)
+        leaf = LeafRequest(
+            str(names[0].value), (), server=False, client=True, groups=requested_groups(csr)
         )
         seconds = spec.get("expirationSeconds")
-        asked = _VALID if seconds is None else timedelta(seconds=seconds)
-        validity = Validity(now, min(max(asked, _VALID_MIN), _VALID))
-        signed = certify(self._authority(), wanted, validity, found.public_key())
+        requested = _USER_VALIDITY_MAX if seconds is None else timedelta(seconds=seconds)
+        validity = Validity(now, min(max(requested, _USER_VALIDITY_MIN), _USER_VALIDITY_MAX))
+        signed = certify(self._load_ca(), leaf, validity, csr.public_key())
         return base64.b64encode(signed).decode()
 
 
-def _check_usages(usages: Sequence[str]) -> None:
+def _validate_usages(usages: Sequence[str]) -> None:
     for usage in usages:
         if usage not in _USAGES:
             raise Invalid(f"invalid usage for client certificate: {usage}")

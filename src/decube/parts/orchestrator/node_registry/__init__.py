@@ -1,1 +1,1 @@
-"""Mube's API: nodes from a list, which send heartbeats."""
+"""Compatibility with Mube, a minimal cluster manager: a fixed list of nodes with heartbeats."""

@@ -1,4 +1,4 @@
-"""Mube's settings: a file with the nodes, and variables of the environment."""
+"""Mube's settings: a YAML file that lists the nodes, and two environment variables."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 FILE: Final = "MUBE_APISERVER_CONFIG"
 TIMEOUT: Final = "MUBE_NODE_NOTREADY_TIMEOUT"
-_TIMEOUT_S: Final = 30.0
+_DEFAULT_TIMEOUT_S: Final = 30.0
 _PORT_MAX: Final = 65_535
 
 
@@ -29,48 +29,48 @@ class RegisteredNode(msgspec.Struct, frozen=True):
     port: int = 0
 
 
-class _File(msgspec.Struct, frozen=True, rename="camel"):
+class _ConfigFile(msgspec.Struct, frozen=True, rename="camel"):
     listen_address: str = ""
     nodes: tuple[RegisteredNode, ...] = ()
 
 
 class NodeInventory(msgspec.Struct, frozen=True):
-    """The nodes by name, and the time after which a silent one is not ready."""
+    """The registered nodes by name, and how long one may be silent before it is not ready."""
 
     nodes: dict[str, RegisteredNode]
-    timeout_s: float = _TIMEOUT_S
+    timeout_s: float = _DEFAULT_TIMEOUT_S
 
 
-def read_registry(environment: Mapping[str, str]) -> NodeInventory | None:
+def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
     """Return Mube's settings; None if the environment names no file. Raises `Invalid`."""
     path = environment.get(FILE, "")
     if not path:
         return None
     try:
-        found = msgspec.yaml.decode(read_text(Path(path)), type=_File)
+        config = msgspec.yaml.decode(read_text(Path(path)), type=_ConfigFile)
     except (OSError, ValueError, msgspec.DecodeError) as error:
         raise Invalid(f"cannot read the nodes in {path}, which {FILE} names: {error}") from error
-    if not found.nodes:
+    if not config.nodes:
         raise Invalid(f"{path} has no nodes")
-    for number, node in enumerate(found.nodes):
-        if fault := _fault(node):
-            raise Invalid(f"{path}: nodes[{number}].{fault}")
-    return NodeInventory({node.name: node for node in found.nodes}, _timeout_s(environment))
+    for index, node in enumerate(config.nodes):
+        if problem := _node_error(node):
+            raise Invalid(f"{path}: nodes[{index}].{problem}")
+    return NodeInventory({node.name: node for node in config.nodes}, _timeout_s(environment))
 
 
-def _fault(node: RegisteredNode) -> str:
-    """Return what is wrong with a node, "" if nothing is."""
-    if fault := formats.subdomain(node.name):
-        return f"name: {fault}"
+def _node_error(node: RegisteredNode) -> str:
+    """Return the error message for a node's entry, "" if it is valid."""
+    if problem := formats.subdomain(node.name):
+        return f"name: {problem}"
     if not node.ip:
         return "ip is empty"
     return "" if 1 <= node.port <= _PORT_MAX else f"port: {node.port} is not in 1..{_PORT_MAX}"
 
 
 def _timeout_s(environment: Mapping[str, str]) -> float:
-    """Return the timeout. As in Mube, a wrong one has no effect."""
+    """Return the not-ready timeout. As in Mube, an invalid value is ignored."""
     try:
         timeout_s = parse_duration(environment.get(TIMEOUT, "")).seconds
     except ValueError:
-        return _TIMEOUT_S
-    return timeout_s if timeout_s > 0 else _TIMEOUT_S
+        return _DEFAULT_TIMEOUT_S
+    return timeout_s if timeout_s > 0 else _DEFAULT_TIMEOUT_S

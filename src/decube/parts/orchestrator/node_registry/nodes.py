@@ -1,39 +1,40 @@
-"""Between Mube's form of a node and the Node of the Kubernetes API.
+"""Converts between Mube's node status and a Kubernetes Node.
 
-The condition `Ready` has the time of the last heartbeat, which therefore survives a restart. Such a
-node has no agent that runs pods, and a taint keeps them away.
+The `Ready` condition stores the time of the last heartbeat, so it survives a restart. Such a node
+has no agent to run pods, so a taint keeps them off.
 """
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.conditions import find_condition, without_condition
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Node, NodeCondition, NodeStatus, NodeSystemInfo
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.node_registry.configuration import RegisteredNode
 
 NEVER: Final = "0001-01-01T00:00:00Z"
 _TAINT: Final = {"key": "decube.io/heartbeats-only", "effect": "NoSchedule"}
-_Text = Annotated[str, msgspec.Meta(min_length=1)]
+_NonEmptyString = Annotated[str, msgspec.Meta(min_length=1)]
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """What a node reports."""
+    """The body of a Mube node's heartbeat."""
 
-    name: _Text
-    runtime: _Text
-    version: _Text
+    name: _NonEmptyString
+    runtime: _NonEmptyString
+    version: _NonEmptyString
     capacity: Annotated[int, msgspec.Meta(ge=1)]
 
 
-class NodeStatus(msgspec.Struct, frozen=True, rename="camel"):
-    """A node as Mube shows it."""
+class MubeNodeStatus(msgspec.Struct, frozen=True, rename="camel"):
+    """A node in the responses of Mube's API."""
 
     name: str
     ip: str
@@ -45,26 +46,28 @@ class NodeStatus(msgspec.Struct, frozen=True, rename="camel"):
     last_heartbeat: str = NEVER
 
 
-def state_of(heard: datetime | None, registered: datetime, now: datetime, timeout_s: float) -> str:
-    """Return the state of a node. One that was never heard of has the timeout to begin."""
+def state_of(
+    last_heartbeat: datetime | None, registered: datetime, now: datetime, timeout_s: float
+) -> str:
+    """Return Ready or NotReady; or Unknown while the first heartbeat is not overdue yet."""
     timeout = timedelta(seconds=timeout_s)
-    if heard is None:
+    if last_heartbeat is None:
         return "Unknown" if now - registered <= timeout else "NotReady"
-    return "Ready" if now - heard <= timeout else "NotReady"
+    return "Ready" if now - last_heartbeat <= timeout else "NotReady"
 
 
-def heard_of(node: Object) -> str:
-    """Return the time of the last heartbeat, "" for never."""
-    ready = conditions.find_condition(node.get("status", {}).get("conditions"), "Ready")
+def last_heartbeat_of(node: Node) -> str:
+    """Return the timestamp of a Node's last heartbeat, "" if there was none."""
+    ready = find_condition(node.get("status", {}).get("conditions"), "Ready")
     return ready.get("lastHeartbeatTime") or ""
 
 
-def node_status(node: Object, registered: RegisteredNode, state: str) -> NodeStatus:
-    """Return Mube's form. The address is always that of the list."""
+def node_status(node: Node, registered: RegisteredNode, state: str) -> MubeNodeStatus:
+    """Convert a Node to Mube's form. The address always comes from the configured list."""
     status = node.get("status", {})
     info = status.get("nodeInfo", {})
     pods = str(status.get("capacity", {}).get("pods", "0"))
-    return NodeStatus(
+    return MubeNodeStatus(
         name=registered.name,
         ip=registered.ip,
         port=registered.port,
@@ -72,12 +75,12 @@ def node_status(node: Object, registered: RegisteredNode, state: str) -> NodeSta
         runtime=info.get("containerRuntimeVersion", ""),
         version=info.get("kubeletVersion", ""),
         capacity=int(pods) if pods.isdecimal() else 0,
-        last_heartbeat=heard_of(node) or NEVER,
+        last_heartbeat=last_heartbeat_of(node) or NEVER,
     )
 
 
 def new_node(registered: RegisteredNode) -> Object:
-    """Return the Node of a registered node."""
+    """Return a new, tainted Node for a registered node."""
     labels = {"kubernetes.io/hostname": registered.name}
     return {
         "metadata": {"name": registered.name, "labels": labels},
@@ -86,32 +89,32 @@ def new_node(registered: RegisteredNode) -> Object:
 
 
 def with_heartbeat(
-    node: Object, registered: RegisteredNode, heartbeat: Heartbeat, now: datetime
-) -> Object:
-    """Return a Node after a heartbeat."""
-    time, status = rfc3339(now), node.get("status", {})
-    before = conditions.find_condition(status.get("conditions"), "Ready")
-    since = before["lastTransitionTime"] if before.get("status") == "True" else time
-    ready: dict[str, Any] = {
+    node: Node, registered: RegisteredNode, heartbeat: Heartbeat, now: datetime
+) -> Node:
+    """Return a Node with its status updated by a heartbeat."""
+    timestamp, status = rfc3339(now), node.get("status", {})
+    old_ready = find_condition(status.get("conditions"), "Ready")
+    since = old_ready["lastTransitionTime"] if old_ready.get("status") == "True" else timestamp
+    ready: NodeCondition = {
         "type": "Ready",
         "status": "True",
-        "lastHeartbeatTime": time,
+        "lastHeartbeatTime": timestamp,
         "lastTransitionTime": since,
         "reason": "Heartbeat",
         "message": "the node sends heartbeats",
     }
-    others = [one for one in status.get("conditions") or () if one["type"] != "Ready"]
-    amounts = {"pods": str(heartbeat.capacity)}
-    info = {
+    others = without_condition(status.get("conditions") or (), "Ready")
+    pod_capacity = {"pods": str(heartbeat.capacity)}
+    info: NodeSystemInfo = {
         **status.get("nodeInfo", {}),
         "containerRuntimeVersion": heartbeat.runtime,
         "kubeletVersion": heartbeat.version,
     }
-    changed = {
+    changed: NodeStatus = {
         "addresses": [{"type": "InternalIP", "address": registered.ip}],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": registered.port}},
-        "capacity": {**status.get("capacity", {}), **amounts},
-        "allocatable": {**status.get("allocatable", {}), **amounts},
+        "capacity": {**status.get("capacity", {}), **pod_capacity},
+        "allocatable": {**status.get("allocatable", {}), **pod_capacity},
         "conditions": [*others, ready],
         "nodeInfo": info,
     }

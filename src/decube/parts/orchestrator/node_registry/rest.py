@@ -1,10 +1,10 @@
-"""Mube's routes on the REST port, with its statuses and errors."""
+"""Mube's routes on the REST port, with Mube's status codes and error bodies."""
 
 from __future__ import annotations
 
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 import msgspec
 from litestar import get, post
@@ -15,8 +15,8 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NODES
 from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
-    NodeStatus,
-    heard_of,
+    MubeNodeStatus,
+    last_heartbeat_of,
     new_node,
     node_status,
     state_of,
@@ -35,26 +35,27 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory, RegisteredNode
     from decube.parts.orchestrator.registry.service import Registry
 
 _OK, _ACCEPTED, _BAD_REQUEST, _FORBIDDEN = 200, 202, 400, 403
+ObjectT = TypeVar("ObjectT")
 _MANAGER: Final = "heartbeat"
 
 
-class RegistryRoutes:
-    """Request handlers."""
+class MubeRoutes:
+    """The handlers of Mube's API: health, the node list and heartbeats."""
 
-    def __init__(self, registry: NodeInventory, resources: Registry, clock: Clock) -> None:
+    def __init__(self, inventory: NodeInventory, registry: Registry, clock: Clock) -> None:
+        self._inventory = inventory
         self._registry = registry
-        self._resources = resources
         self._clock = clock
         self._started = clock.now()
 
     def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
+        """Return the route handlers for the REST application."""
         may_report = needs("update", "nodes/status", group="")
         return [
             get("/healthz", opt=PUBLIC_ROUTE)(self.health),
@@ -63,70 +64,76 @@ class RegistryRoutes:
         ]
 
     async def health(self) -> ASGIApp:
-        """Say that the server is there."""
+        """Report that the server is up."""
         return _json(_OK, {"status": "ok"})
 
     async def list_nodes(self) -> ASGIApp:
-        """Return all registered nodes by name."""
-        nodes = [self._registry.nodes[name] for name in sorted(self._registry.nodes)]
-        items = [self._shown(await self._read(NODES, "", node.name), node) for node in nodes]
+        """Return all registered nodes, sorted by name."""
+        nodes = [self._inventory.nodes[name] for name in sorted(self._inventory.nodes)]
+        items = [
+            self._status_of(await self._get_or_empty(NODES, "", node.name), node) for node in nodes
+        ]
         return _json(_OK, {"items": items})
 
     async def heartbeat(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Keep that a node is alive."""
+        """Record a node's heartbeat in its Node."""
         try:
             sent = msgspec.json.decode(body, type=Heartbeat)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             return _json(_BAD_REQUEST, {"error": str(error)})
-        registered = self._registry.nodes.get(sent.name)
+        registered = self._inventory.nodes.get(sent.name)
         if registered is None:
-            text = f'node "{sent.name}" is not registered in apiserver config'
-            return _json(_FORBIDDEN, {"error": text})
+            message = f'node "{sent.name}" is not registered in apiserver config'
+            return _json(_FORBIDDEN, {"error": message})
         set_object(scope, sent.name)
         try:
             node = await self._write_heartbeat(user_of(scope), registered, sent)
         except StatusError as error:
             return _json(error.code, {"error": error.message})
-        return _json(_ACCEPTED, self._shown(node, registered))
+        return _json(_ACCEPTED, self._status_of(node, registered))
 
     async def _write_heartbeat(
         self, user: User, registered: RegisteredNode, sent: Heartbeat
-    ) -> Object:
+    ) -> Node:
         """Write the Node through admission, as this user. Raises `StatusError`."""
-        if await self._read(LEASES, NODE_LEASES, sent.name):
+        if await self._get_or_empty(LEASES, NODE_LEASES, sent.name):
             # A heartbeat would keep a dead node ready, and replace its address and capacity.
-            text = f'node "{sent.name}" has an agent, which reports its status'
-            raise StatusError("Conflict", text)
-        if not await self._read(NODES, "", sent.name):
+            message = f'node "{sent.name}" has an agent, which reports its status'
+            raise StatusError("Conflict", message)
+        if not await self._get_or_empty(NODES, "", sent.name):
             await self._create(user, registered)
         change = partial(
             with_heartbeat, registered=registered, heartbeat=sent, now=self._clock.now()
         )
         options = WriteOptions(user=user, manager=_MANAGER, subresource="status")
-        return await self._resources.update(NODES, ("", sent.name), change, options)
+        return await self._registry.update(NODES, ("", sent.name), change, options)
 
     async def _create(self, user: User, registered: RegisteredNode) -> None:
         try:
             options = WriteOptions(user=user, manager=_MANAGER)
-            await self._resources.create(NODES, new_node(registered), options)
+            await self._registry.create(NODES, new_node(registered), options)
         except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise
 
-    async def _read(self, kind: ResourceKind, namespace: str, name: str) -> Object:
-        """Return an object, an empty one if there is none."""
+    async def _get_or_empty(
+        self, kind: ResourceKind[ObjectT], namespace: str, name: str
+    ) -> ObjectT:
+        """Return an object, or an empty one if it does not exist."""
         try:
-            return await self._resources.get(kind, namespace, name)
+            return await self._registry.get(kind, namespace, name)
         except StatusError as error:
             if error.reason != "NotFound":
                 raise
-            return {}
+            return cast(ObjectT, {})
 
-    def _shown(self, node: Object, registered: RegisteredNode) -> NodeStatus:
-        text = heard_of(node)
-        heard = datetime.fromisoformat(text) if text else None
-        now, timeout_s = self._clock.now(), self._registry.timeout_s
-        return node_status(node, registered, state_of(heard, self._started, now, timeout_s))
+    def _status_of(self, node: Node, registered: RegisteredNode) -> MubeNodeStatus:
+        timestamp = last_heartbeat_of(node)
+        last_heartbeat = datetime.fromisoformat(timestamp) if timestamp else None
+        now, timeout_s = self._clock.now(), self._inventory.timeout_s
+        return node_status(
+            node, registered, state_of(last_heartbeat, self._started, now, timeout_s)
+        )
 
 
 def _json(status: int, content: object) -> Response:

@@ -1,1 +1,1 @@
-"""What nodes and pods use, as their nodes report it. It is only in memory."""
+"""The CPU and memory usage of nodes and pods, as their agents report it. Kept only in memory."""

@@ -1,4 +1,4 @@
-"""The kinds of the API about usage. They have no stored objects."""
+"""The kinds of `metrics.k8s.io` and of usage reports. Their objects are never stored."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from typing import Final
 
 from decube.parts.orchestrator.model.kinds import ResourceKind
 
-_MEASURED: Final = "metrics.k8s.io"
-_REPORTED: Final = "metrics.decube.io"
-GROUPS: Final = frozenset({_MEASURED, _REPORTED})
+_METRICS_GROUP: Final = "metrics.k8s.io"
+_REPORTS_GROUP: Final = "metrics.decube.io"
+USAGE_GROUPS: Final = frozenset({_METRICS_GROUP, _REPORTS_GROUP})
 
 
-def _measured(resource: str, kind: str, *, is_namespaced: bool) -> ResourceKind:
+def _metrics_kind(resource: str, kind: str, *, is_namespaced: bool) -> ResourceKind:
     return ResourceKind(
-        group=_MEASURED,
+        group=_METRICS_GROUP,
         version="v1beta1",
         resource=resource,
         kind=kind,
@@ -23,10 +23,10 @@ def _measured(resource: str, kind: str, *, is_namespaced: bool) -> ResourceKind:
 
 
 USAGE_KINDS: Final = (
-    _measured("nodes", "NodeMetrics", is_namespaced=False),
-    _measured("pods", "PodMetrics", is_namespaced=True),
+    _metrics_kind("nodes", "NodeMetrics", is_namespaced=False),
+    _metrics_kind("pods", "PodMetrics", is_namespaced=True),
     ResourceKind(
-        group=_REPORTED,
+        group=_REPORTS_GROUP,
         version="v1",
         resource="nodereports",
         kind="NodeReport",

@@ -8,8 +8,8 @@ import pytest
 from tests.support.api_servers import OwnApi, Request
 from tests.support.stores import embedded
 
-from decube.parts.orchestrator.apiserver.answers import refusal
-from decube.parts.orchestrator.apiserver.limits import Limit, Limits
+from decube.parts.orchestrator.apiserver.answers import error_response
+from decube.parts.orchestrator.apiserver.limits import InFlightLimiter, InFlightLimits
 from decube.parts.orchestrator.model.errors import StatusError
 
 PODS = "/api/v1/pods"
@@ -17,7 +17,7 @@ PODS = "/api/v1/pods"
 
 def test_requests_above_a_limit_are_refused_until_others_end() -> None:
     """The number of lists and watches had no limit."""
-    limit = Limit("lists", running_max=3, of_user_max=2)
+    limit = InFlightLimiter("lists", running_max=3, of_user_max=2)
     with limit.running("a"):
         with limit.running("a"):
             with (
@@ -25,7 +25,7 @@ def test_requests_above_a_limit_are_refused_until_others_end() -> None:
                 limit.running("a"),
             ):
                 pass
-            answer = refusal(refused.value)
+            answer = error_response(refused.value)
             assert answer.status == 429
             assert (b"retry-after", b"1") in answer.headers
             with (
@@ -40,7 +40,7 @@ def test_requests_above_a_limit_are_refused_until_others_end() -> None:
 
 async def test_lists_and_watches_above_their_limits_are_refused() -> None:
     async with embedded() as store:
-        api = OwnApi(store, limits=Limits(lists=2, watches=1))
+        api = OwnApi(store, limits=InFlightLimits(lists=2, watches=1))
         await api.start()
         assert (await api.answer(Request("GET", PODS))).status == 200
         lists = await asyncio.gather(*(api.answer(Request("GET", PODS)) for _ in range(3)))

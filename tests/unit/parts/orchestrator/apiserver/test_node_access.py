@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.support.controllers import cluster
 
 from decube.access.users import User
-from decube.parts.orchestrator.apiserver.node_access import NodeAccess
+from decube.parts.orchestrator.apiserver.node_access import NodeAuthorizer
 from decube.parts.orchestrator.apiserver.request import Target
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
@@ -50,7 +50,7 @@ async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() 
         await running.create(PODS, {"metadata": {"name": "web"}, "spec": spec})
         await running.until(lambda: running.all(VOLUME_ATTACHMENTS), "the volume is attached")
         attachment = running.all(VOLUME_ATTACHMENTS)[0]["metadata"]["name"]
-        access = NodeAccess(running.feeds)
+        access = NodeAuthorizer(running.feeds)
 
         def allowed(node: str) -> list[str]:
             targets = [

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.apiserver.tables.answers import table_json
-from decube.parts.orchestrator.apiserver.tables.autoscalers import AUTOSCALERS
-from decube.parts.orchestrator.apiserver.tables.columns import duration
-from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSIONS
-from decube.parts.orchestrator.apiserver.tables.pods import PODS
+from decube.parts.orchestrator.apiserver.tables.answers import rows_to_table
+from decube.parts.orchestrator.apiserver.tables.autoscalers import AUTOSCALER_COLUMNS
+from decube.parts.orchestrator.apiserver.tables.columns import human_duration
+from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSION_COLUMNS
+from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.store.types import KeyValue, Revision
@@ -37,7 +37,7 @@ NOW = datetime(2026, 1, 2, tzinfo=UTC)
     ],
 )
 def test_durations_are_short(seconds: int, wanted: str) -> None:
-    assert duration(seconds) == wanted
+    assert human_duration(seconds) == wanted
 
 
 def container(name: str = "a", *, ready: bool = False, **state: Any) -> dict[str, Any]:  # noqa: ANN401
@@ -51,7 +51,7 @@ def row(phase: str, *statuses: dict[str, Any], **status: object) -> list[str]:
         "spec": {"containers": [{"name": "a"}, {"name": "b"}], "initContainers": [{"name": "i"}]},
         "status": {"phase": phase, "containerStatuses": list(statuses), **status},
     }
-    return [str(column.cell(pod, NOW)) for column in PODS[1:4]]
+    return [str(column.cell(pod, NOW)) for column in POD_COLUMNS[1:4]]
 
 
 def test_a_pod_has_its_state_in_one_word() -> None:
@@ -92,7 +92,7 @@ def test_an_autoscaler_shows_its_load(
     ]
     found = [{"type": "Resource", "resource": {"name": "cpu", "current": one}} for one in current]
     scaler = {"spec": {"metrics": specs}, "status": {"currentMetrics": found}}
-    columns = {one.name: one for one in AUTOSCALERS["horizontalpodautoscalers.autoscaling"]}
+    columns = {one.name: one for one in AUTOSCALER_COLUMNS["horizontalpodautoscalers.autoscaling"]}
     assert columns["Targets"].cell(scaler, NOW) == wanted
 
 
@@ -106,7 +106,7 @@ def test_an_autoscaler_shows_its_load(
 )
 def test_a_certificate_request_shows_its_state(status: dict[str, Any], wanted: str) -> None:
     """`kubectl get csr` showed only names, so nobody could see what to approve."""
-    columns = EXTENSIONS["certificatesigningrequests.certificates.k8s.io"]
+    columns = EXTENSION_COLUMNS["certificatesigningrequests.certificates.k8s.io"]
     assert columns[-1].cell({"spec": {}, "status": status}, NOW) == wanted
 
 
@@ -138,7 +138,7 @@ def test_rows_of_pods_have_all_cells_and_no_managed_fields() -> None:
     }
     row = KeyValue(b"", encode(kind, pod), Revision(7), Revision(7), 1)
     complete, short = (
-        table_json(kind, [row], include, NOW)["rows"][0] for include in ("Object", "")
+        rows_to_table(kind, [row], include, NOW)["rows"][0] for include in ("Object", "")
     )
     assert short["cells"] == complete["cells"]
     assert short["cells"][1:5] == ["1/2", "Running", "0", "2m"]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.node_registry.configuration import read_registry
+from decube.parts.orchestrator.node_registry.configuration import read_node_inventory
 from decube.parts.orchestrator.node_registry.nodes import state_of
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def test_a_wrong_timeout_has_no_effect(tmp_path: Path, text: str, seconds: float
     file = tmp_path / "nodes.yaml"
     file.write_text("nodes: [{name: a, ip: 10.0.0.1, port: 1}]")
     variables = {"MUBE_APISERVER_CONFIG": str(file), "MUBE_NODE_NOTREADY_TIMEOUT": text}
-    found = read_registry(variables)
+    found = read_node_inventory(variables)
     assert found is not None
     assert (list(found.nodes), found.timeout_s) == (["a"], seconds)
 
@@ -59,8 +59,8 @@ def test_a_wrong_list_is_refused(tmp_path: Path, content: str, fault: str) -> No
     file = tmp_path / "nodes.yaml"
     file.write_text(content)
     with pytest.raises(Invalid, match=fault):
-        read_registry({"MUBE_APISERVER_CONFIG": str(file)})
+        read_node_inventory({"MUBE_APISERVER_CONFIG": str(file)})
 
 
 def test_without_a_file_there_is_no_registry() -> None:
-    assert read_registry({}) is None
+    assert read_node_inventory({}) is None

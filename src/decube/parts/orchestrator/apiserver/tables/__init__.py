@@ -1,1 +1,1 @@
-"""Tables for people, with the columns that kubectl shows."""
+"""Server-side printing: the `Table` columns that `kubectl get` shows for each kind."""

@@ -1,4 +1,4 @@
-"""Tables of nodes, namespaces, events, configuration and permissions."""
+"""The columns of nodes, namespaces, events, configuration and RBAC kinds."""
 
 from __future__ import annotations
 
@@ -9,60 +9,65 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     NAME,
     NONE,
     Column,
-    at,
-    number_of,
-    since,
+    age_of,
+    count_cell,
+    field_cell,
 )
+from decube.parts.orchestrator.model.conditions import find_condition
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
+    from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.model.metadata import Object
 
-_ROLE: Final = "node-role.kubernetes.io/"
+_ROLE_LABEL_PREFIX: Final = "node-role.kubernetes.io/"
 
 
-def _node_status(node: Object, _: datetime) -> str:
-    conditions = node.get("status", {}).get("conditions") or ()
-    ready = next((one["status"] for one in conditions if one["type"] == "Ready"), None)
+def _node_status(node: Node, _: datetime) -> str:
+    ready = find_condition(node.get("status", {}).get("conditions"), "Ready").get("status")
     status = "Unknown" if ready is None else "Ready" if ready == "True" else "NotReady"
     return f"{status},SchedulingDisabled" if node["spec"].get("unschedulable") else status
 
 
-def _roles(node: Object, _: datetime) -> str:
+def _roles(node: Node, _: datetime) -> str:
     labels = node["metadata"].get("labels", {})
-    roles = {key.removeprefix(_ROLE) for key in labels if key.startswith(_ROLE)} - {""}
+    roles = {
+        key.removeprefix(_ROLE_LABEL_PREFIX) for key in labels if key.startswith(_ROLE_LABEL_PREFIX)
+    } - {""}
     if role := labels.get("kubernetes.io/role"):
         roles.add(role)
     return ",".join(sorted(roles)) or NONE
 
 
-def _address(kind: str) -> Cell:
+def _address(address_type: str) -> Cell:
     def read(node: Object, _: datetime) -> str:
         addresses = node.get("status", {}).get("addresses") or ()
-        return next((one["address"] for one in addresses if one["type"] == kind), NONE)
+        return next(
+            (address["address"] for address in addresses if address["type"] == address_type), NONE
+        )
 
     return read
 
 
-def _kernel(node: Object, now: datetime) -> str:
-    version = at("status.nodeInfo.kernelVersion", "<unknown>")(node, now)
-    architecture = at("status.nodeInfo.architecture")(node, now)
+def _kernel(node: Node, now: datetime) -> str:
+    version = field_cell("status.nodeInfo.kernelVersion", "<unknown>")(node, now)
+    architecture = field_cell("status.nodeInfo.architecture")(node, now)
     return f"{version} ({architecture})" if architecture else str(version)
 
 
 def _first_seen(event: Object, now: datetime) -> str:
-    return since(event.get("firstTimestamp") or event.get("eventTime"), now)
+    return age_of(event.get("firstTimestamp") or event.get("eventTime"), now)
 
 
 def _last_seen(event: Object, now: datetime) -> str:
     series = event.get("series") or {}
     last = series.get("lastObservedTime") or event.get("lastTimestamp")
-    return since(last, now) if last else _first_seen(event, now)
+    return age_of(last, now) if last else _first_seen(event, now)
 
 
-def _target(event: Object, _: datetime) -> str:
+def _involved_object(event: Object, _: datetime) -> str:
     involved = event.get("involvedObject") or event.get("regarding") or {}
     kind, name = involved.get("kind", "").lower(), involved.get("name", "")
     return f"{kind}/{name}" if name else kind
@@ -78,16 +83,18 @@ def _source(event: Object, _: datetime) -> str:
 
 
 def _count(event: Object, _: datetime) -> int:
-    found: int = (event.get("series") or {}).get("count") or event.get("count") or 1
-    return found
+    count: int = (event.get("series") or {}).get("count") or event.get("count") or 1
+    return count
 
 
 def _subjects(kind: str) -> Cell:
     def read(binding: Object, _: datetime) -> str:
-        found = [one for one in binding.get("subjects") or () if one["kind"] == kind]
+        subjects = [subject for subject in binding.get("subjects") or () if subject["kind"] == kind]
         return ", ".join(
-            f"{one['namespace']}/{one['name']}" if one.get("namespace") else one["name"]
-            for one in found
+            f"{subject['namespace']}/{subject['name']}"
+            if subject.get("namespace")
+            else subject["name"]
+            for subject in subjects
         )
 
     return read
@@ -95,7 +102,10 @@ def _subjects(kind: str) -> Cell:
 
 def _quota(*, has_limits: bool) -> Cell:
     def read(quota: Object, now: datetime) -> str:
-        hard, used = at("status.hard", {})(quota, now), at("status.used", {})(quota, now)
+        hard, used = (
+            field_cell("status.hard", {})(quota, now),
+            field_cell("status.used", {})(quota, now),
+        )
         return ", ".join(
             f"{name}: {used.get(name, '0')}/{limit}"
             for name, limit in sorted(hard.items())
@@ -107,15 +117,15 @@ def _quota(*, has_limits: bool) -> Cell:
 
 _EVENTS: Final = (
     Column("Last Seen", _last_seen),
-    Column("Type", at("type")),
-    Column("Reason", at("reason")),
-    Column("Object", _target),
-    Column("Subobject", at("involvedObject.fieldPath"), is_wide=True),
+    Column("Type", field_cell("type")),
+    Column("Reason", field_cell("reason")),
+    Column("Object", _involved_object),
+    Column("Subobject", field_cell("involvedObject.fieldPath"), is_wide=True),
     Column("Source", _source, is_wide=True),
     Column("Message", lambda event, _: (event.get("message") or event.get("note") or "").strip()),
     Column("First Seen", _first_seen, is_wide=True),
     Column("Count", _count, is_wide=True),
-    Column("Name", at("metadata.name"), is_wide=True),
+    Column("Name", field_cell("metadata.name"), is_wide=True),
 )
 _BINDINGS: Final = (
     NAME,
@@ -125,26 +135,26 @@ _BINDINGS: Final = (
     Column("Groups", _subjects("Group"), is_wide=True),
     Column("ServiceAccounts", _subjects("ServiceAccount"), is_wide=True),
 )
-# Roles have their time with the name, as one does not look for their age.
-_ROLES: Final = (NAME, Column("Created At", at("metadata.creationTimestamp")))
-CLUSTER: Final = {
+# As in Kubernetes, roles show their creation time instead of their age.
+_ROLES: Final = (NAME, Column("Created At", field_cell("metadata.creationTimestamp")))
+CLUSTER_COLUMNS: Final = {
     "nodes": (
         NAME,
         Column("Status", _node_status),
         Column("Roles", _roles),
         AGE,
-        Column("Version", at("status.nodeInfo.kubeletVersion")),
+        Column("Version", field_cell("status.nodeInfo.kubeletVersion")),
         Column("Internal-IP", _address("InternalIP"), is_wide=True),
         Column("External-IP", _address("ExternalIP"), is_wide=True),
-        Column("OS-Image", at("status.nodeInfo.osImage", "<unknown>"), is_wide=True),
+        Column("OS-Image", field_cell("status.nodeInfo.osImage", "<unknown>"), is_wide=True),
         Column("Kernel-Version", _kernel, is_wide=True),
         Column(
             "Container-Runtime",
-            at("status.nodeInfo.containerRuntimeVersion", "<unknown>"),
+            field_cell("status.nodeInfo.containerRuntimeVersion", "<unknown>"),
             is_wide=True,
         ),
     ),
-    "namespaces": (NAME, Column("Status", at("status.phase")), AGE),
+    "namespaces": (NAME, Column("Status", field_cell("status.phase")), AGE),
     "events": _EVENTS,
     "events.events.k8s.io": _EVENTS,
     "configmaps": (
@@ -152,7 +162,7 @@ CLUSTER: Final = {
         Column("Data", lambda item, _: len(item.get("data", ())) + len(item.get("binaryData", ()))),
         AGE,
     ),
-    "secrets": (NAME, Column("Type", at("type")), Column("Data", number_of("data")), AGE),
+    "secrets": (NAME, Column("Type", field_cell("type")), Column("Data", count_cell("data")), AGE),
     "resourcequotas": (
         NAME,
         Column("Request", _quota(has_limits=False)),
@@ -163,13 +173,13 @@ CLUSTER: Final = {
     "clusterroles.rbac.authorization.k8s.io": _ROLES,
     "rolebindings.rbac.authorization.k8s.io": _BINDINGS,
     "clusterrolebindings.rbac.authorization.k8s.io": _BINDINGS,
-    "leases.coordination.k8s.io": (NAME, Column("Holder", at("spec.holderIdentity")), AGE),
+    "leases.coordination.k8s.io": (NAME, Column("Holder", field_cell("spec.holderIdentity")), AGE),
     "priorityclasses.scheduling.k8s.io": (
         NAME,
-        Column("Value", at("value", 0), "integer"),
-        Column("Global-Default", at("globalDefault", default=False), "boolean"),
+        Column("Value", field_cell("value", 0), "integer"),
+        Column("Global-Default", field_cell("globalDefault", default=False), "boolean"),
         AGE,
-        Column("PreemptionPolicy", at("preemptionPolicy"), is_wide=True),
+        Column("PreemptionPolicy", field_cell("preemptionPolicy"), is_wide=True),
     ),
-    "runtimeclasses.node.k8s.io": (NAME, Column("Handler", at("handler")), AGE),
+    "runtimeclasses.node.k8s.io": (NAME, Column("Handler", field_cell("handler")), AGE),
 }

@@ -1,4 +1,4 @@
-"""Columns: their names, and what they show of an object."""
+"""The definition of a table column, and cell functions that several kinds share."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     Cell = Callable[[Object, datetime], Any]
 
 NONE: Final = "<none>"
-_ONE_VALUE: Final = re.compile(r"([^ ,]+) in \(([^,)]*)\)")
+_SINGLE_VALUE_SET: Final = re.compile(r"([^ ,]+) in \(([^,)]*)\)")
 _SHOWN_MAX: Final = 3
-_CLOCKS_DIFFER_S: Final = 1
+_CLOCK_SKEW_S: Final = 1
 _MINUTE, _HOUR, _DAY, _YEAR = 60, 3600, 86400, 365 * 86400
-# Below how many seconds, then the unit and that of the rest, if it is shown.
-_AGES: Final = (
+# The upper bound in seconds, then size and symbol of the major unit and of the minor one, if any.
+_DURATION_FORMATS: Final = (
     (2 * _MINUTE, 1, "s", 0, ""),
     (10 * _MINUTE, _MINUTE, "m", 1, "s"),
     (3 * _HOUR, _MINUTE, "m", 0, ""),
@@ -38,7 +38,7 @@ _AGES: Final = (
 
 
 class Column(NamedTuple):
-    """A column. Those with `is_wide` are only shown by `-o wide`."""
+    """A table column. `cell` renders an object's value; `is_wide` columns need `-o wide`."""
 
     name: str
     cell: Cell
@@ -48,7 +48,7 @@ class Column(NamedTuple):
     description: str = ""
 
     def definition(self) -> dict[str, Any]:
-        """Return the column as clients get it."""
+        """Return the `TableColumnDefinition`."""
         return {
             "name": self.name,
             "type": self.type,
@@ -58,25 +58,27 @@ class Column(NamedTuple):
         }
 
 
-def duration(seconds: float) -> str:
-    """Return a duration as kubectl writes it: `41s`, `2m17s`, `3d4h`."""
+def human_duration(seconds: float) -> str:
+    """Format a duration like upstream's `HumanDuration`: `41s`, `2m17s`, `3d4h`."""
     if seconds < 0:
-        return "0s" if seconds >= -_CLOCKS_DIFFER_S else "<invalid>"
-    _, size_s, unit, rest_s, rest_unit = next(form for form in _AGES if seconds < form[0])
-    number, left_s = divmod(int(seconds), size_s)
+        return "0s" if seconds >= -_CLOCK_SKEW_S else "<invalid>"
+    _, size_s, unit, rest_s, rest_unit = next(
+        bounds for bounds in _DURATION_FORMATS if seconds < bounds[0]
+    )
+    count, left_s = divmod(int(seconds), size_s)
     rest = left_s // rest_s if rest_s else 0
-    return f"{number}{unit}{rest}{rest_unit}" if rest else f"{number}{unit}"
+    return f"{count}{unit}{rest}{rest_unit}" if rest else f"{count}{unit}"
 
 
-def since(moment: str | None, now: datetime) -> str:
-    """Return the time since a moment."""
-    if not moment:
+def age_of(timestamp: str | None, now: datetime) -> str:
+    """Format the time that has passed since a timestamp."""
+    if not timestamp:
         return "<unknown>"
-    return duration((now - datetime.fromisoformat(moment)).total_seconds())
+    return human_duration((now - datetime.fromisoformat(timestamp)).total_seconds())
 
 
-def at(path: str, default: Any = "") -> Cell:  # noqa: ANN401 - any value
-    """Return the function that reads a field, such as `spec.type`."""
+def field_cell(path: str, default: Any = "") -> Cell:  # noqa: ANN401 - any value
+    """Return a cell function that reads the field at a dotted path, such as `spec.type`."""
     names = path.split(".")
 
     def read(item: Any, _: datetime) -> Any:  # noqa: ANN401 - any JSON
@@ -87,18 +89,18 @@ def at(path: str, default: Any = "") -> Cell:  # noqa: ANN401 - any value
     return read
 
 
-def number_of(path: str) -> Cell:
-    """Return the function that counts the items of a field."""
-    read = at(path, ())
+def count_cell(path: str) -> Cell:
+    """Return a cell function that counts the entries of the list or map at a dotted path."""
+    read = field_cell(path, ())
     return lambda item, now: len(read(item, now))
 
 
-def containers(path: str) -> tuple[Column, Column]:
-    """Return the columns with the containers and images of a pod's spec."""
-    read = at(f"{path}.containers", ())
+def container_columns(path: str) -> tuple[Column, Column]:
+    """Return the wide columns Containers and Images, for the pod spec at a dotted path."""
+    read = field_cell(f"{path}.containers", ())
 
     def joined(field: str) -> Cell:
-        return lambda item, now: ",".join(one.get(field, "") for one in read(item, now))
+        return lambda item, now: ",".join(container.get(field, "") for container in read(item, now))
 
     return (
         Column("Containers", joined("name"), is_wide=True),
@@ -106,27 +108,27 @@ def containers(path: str) -> tuple[Column, Column]:
     )
 
 
-def selector(path: str, *, name: str = "Selector", is_wide: bool = True) -> Column:
-    """Return the column with a label selector."""
-    read = at(path, {})
+def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) -> Column:
+    """Return a column that shows the label selector at a dotted path."""
+    read = field_cell(path, {})
 
     def cell(item: Object, now: datetime) -> str:
         try:
-            text = str(msgspec.convert(read(item, now), LabelSelector).selector())
+            formatted = str(msgspec.convert(read(item, now), LabelSelector).selector())
         except (Invalid, msgspec.ValidationError):
             return "<error>"
         # One value reads better as `a=b`.
-        return _ONE_VALUE.sub(r"\1=\2", text) or NONE
+        return _SINGLE_VALUE_SET.sub(r"\1=\2", formatted) or NONE
 
     return Column(name, cell, is_wide=is_wide)
 
 
-def listed(texts: Iterable[str]) -> str:
-    """Return the first texts, and how many more there are."""
-    found = list(texts)
-    shown = ",".join(found[:_SHOWN_MAX]) or NONE
-    return f"{shown} + {len(found) - _SHOWN_MAX} more..." if len(found) > _SHOWN_MAX else shown
+def join_truncated(values: Iterable[str]) -> str:
+    """Join the first three values with commas, followed by `+ N more...` for the rest."""
+    entries = list(values)
+    shown = ",".join(entries[:_SHOWN_MAX]) or NONE
+    return f"{shown} + {len(entries) - _SHOWN_MAX} more..." if len(entries) > _SHOWN_MAX else shown
 
 
-NAME: Final = Column("Name", at("metadata.name"))
-AGE: Final = Column("Age", lambda item, now: since(item["metadata"].get("creationTimestamp"), now))
+NAME: Final = Column("Name", field_cell("metadata.name"))
+AGE: Final = Column("Age", lambda item, now: age_of(item["metadata"].get("creationTimestamp"), now))

@@ -1,4 +1,4 @@
-"""Tables of what extends the API, and of certificates, drivers and devices."""
+"""The columns of API extensions, CSRs, CSI drivers, IP allocation and resource claims."""
 
 from __future__ import annotations
 
@@ -9,52 +9,58 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     NAME,
     NONE,
     Column,
-    at,
-    containers,
-    duration,
-    number_of,
+    container_columns,
+    count_cell,
+    field_cell,
+    human_duration,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
 
 if TYPE_CHECKING:
     from datetime import datetime
 
+    from decube.parts.orchestrator.model.api import (
+        APIService,
+        CertificateSigningRequest,
+        ResourceClaim,
+    )
     from decube.parts.orchestrator.model.metadata import Object
 
 _UNSET: Final = "<unset>"
 
 
-def _conditions(item: Object) -> dict[str, str]:
-    found = item.get("status", {}).get("conditions") or ()
-    return {one["type"]: one.get("status", "True") for one in found}
-
-
-def _request_state(request: Object, _: datetime) -> str:
-    """Return the state of a request for a certificate: `Approved,Issued`."""
-    found = _conditions(request)
-    states = [next((one for one in ("Denied", "Approved") if one in found), "Pending")]
-    if "Failed" in found:
+def _csr_state(csr: CertificateSigningRequest, _: datetime) -> str:
+    """Return the state of a CSR, such as `Approved,Issued`."""
+    conditions = {condition["type"] for condition in csr.get("status", {}).get("conditions") or ()}
+    states = [
+        next((decision for decision in ("Denied", "Approved") if decision in conditions), "Pending")
+    ]
+    if "Failed" in conditions:
         states.append("Failed")
-    if request.get("status", {}).get("certificate"):
+    if csr.get("status", {}).get("certificate"):
         states.append("Issued")
     return ",".join(states)
 
 
-def _requested_duration(request: Object, _: datetime) -> str:
-    seconds = request["spec"].get("expirationSeconds")
-    return NONE if seconds is None else duration(seconds)
+def _requested_duration(csr: CertificateSigningRequest, _: datetime) -> str:
+    seconds = csr["spec"].get("expirationSeconds")
+    return NONE if seconds is None else human_duration(seconds)
 
 
-def _api_service(item: Object, _: datetime) -> str:
-    service = item["spec"].get("service")
+def _api_service(api_service: APIService, _: datetime) -> str:
+    service = api_service["spec"].get("service")
     return f"{service['namespace']}/{service['name']}" if service else "Local"
 
 
-def _is_available(item: Object, _: datetime) -> str:
-    found = find_condition(item.get("status", {}).get("conditions"), "Available")
-    if not found:
+def _availability(api_service: APIService, _: datetime) -> str:
+    condition = find_condition(api_service.get("status", {}).get("conditions"), "Available")
+    if not condition:
         return "Unknown"
-    return "True" if found["status"] == "True" else f"{found['status']} ({found.get('reason')})"
+    return (
+        "True"
+        if condition["status"] == "True"
+        else f"{condition['status']} ({condition.get('reason')})"
+    )
 
 
 def _param_kind(policy: Object, _: datetime) -> str:
@@ -63,8 +69,12 @@ def _param_kind(policy: Object, _: datetime) -> str:
 
 
 def _param(binding: Object, _: datetime) -> str:
-    found = binding["spec"].get("paramRef") or {}
-    return f"{found.get('namespace') or '*'}/{found['name']}" if found.get("name") else _UNSET
+    reference = binding["spec"].get("paramRef") or {}
+    return (
+        f"{reference.get('namespace') or '*'}/{reference['name']}"
+        if reference.get("name")
+        else _UNSET
+    )
 
 
 def _parent(address: Object, _: datetime) -> str:
@@ -74,7 +84,7 @@ def _parent(address: Object, _: datetime) -> str:
     return "/".join(part for part in parts if part) or NONE
 
 
-def _claim_state(claim: Object, _: datetime) -> str:
+def _claim_state(claim: ResourceClaim, _: datetime) -> str:
     status, is_deleted = claim.get("status", {}), claim["metadata"].get("deletionTimestamp")
     if not status.get("allocation"):
         return "deleted" if is_deleted else "pending"
@@ -82,29 +92,29 @@ def _claim_state(claim: Object, _: datetime) -> str:
     return ",".join([*(["deleted"] if is_deleted else []), "allocated", *reserved])
 
 
-_WEBHOOKS: Final = (NAME, Column("Webhooks", number_of("webhooks"), "integer"), AGE)
+_WEBHOOKS: Final = (NAME, Column("Webhooks", count_cell("webhooks"), "integer"), AGE)
 _BINDINGS: Final = (
     NAME,
-    Column("PolicyName", at("spec.policyName")),
+    Column("PolicyName", field_cell("spec.policyName")),
     Column("ParamRef", _param),
     AGE,
 )
 
 
 def _policies(name: str) -> tuple[Column, ...]:
-    count = Column(name, number_of(f"spec.{name.lower()}"), "integer")
+    count = Column(name, count_cell(f"spec.{name.lower()}"), "integer")
     return (NAME, count, Column("ParamKind", _param_kind), AGE)
 
 
-EXTENSIONS: Final = {
+EXTENSION_COLUMNS: Final = {
     "customresourcedefinitions.apiextensions.k8s.io": (
         NAME,
-        Column("Created At", at("metadata.creationTimestamp"), "date"),
+        Column("Created At", field_cell("metadata.creationTimestamp"), "date"),
     ),
     "apiservices.apiregistration.k8s.io": (
         NAME,
         Column("Service", _api_service),
-        Column("Available", _is_available),
+        Column("Available", _availability),
         AGE,
     ),
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": _WEBHOOKS,
@@ -116,29 +126,29 @@ EXTENSIONS: Final = {
     "certificatesigningrequests.certificates.k8s.io": (
         NAME,
         AGE,
-        Column("SignerName", at("spec.signerName", NONE)),
-        Column("Requestor", at("spec.username")),
+        Column("SignerName", field_cell("spec.signerName", NONE)),
+        Column("Requestor", field_cell("spec.username")),
         Column("RequestedDuration", _requested_duration),
-        Column("Condition", _request_state),
+        Column("Condition", _csr_state),
     ),
     "podtemplates": (
         NAME,
-        *(column._replace(is_wide=False) for column in containers("template.spec")),
+        *(column._replace(is_wide=False) for column in container_columns("template.spec")),
     ),
     "csidrivers.storage.k8s.io": (
         NAME,
-        Column("AttachRequired", at("spec.attachRequired", default=True), "boolean"),
-        Column("PodInfoOnMount", at("spec.podInfoOnMount", default=False), "boolean"),
-        Column("StorageCapacity", at("spec.storageCapacity", default=False), "boolean"),
+        Column("AttachRequired", field_cell("spec.attachRequired", default=True), "boolean"),
+        Column("PodInfoOnMount", field_cell("spec.podInfoOnMount", default=False), "boolean"),
+        Column("StorageCapacity", field_cell("spec.storageCapacity", default=False), "boolean"),
         Column("Modes", lambda item, _: ",".join(item["spec"].get("volumeLifecycleModes") or ())),
         AGE,
     ),
     "volumeattachments.storage.k8s.io": (
         NAME,
-        Column("Attacher", at("spec.attacher")),
-        Column("PV", at("spec.source.persistentVolumeName")),
-        Column("Node", at("spec.nodeName")),
-        Column("Attached", at("status.attached", default=False), "boolean"),
+        Column("Attacher", field_cell("spec.attacher")),
+        Column("PV", field_cell("spec.source.persistentVolumeName")),
+        Column("Node", field_cell("spec.nodeName")),
+        Column("Attached", field_cell("status.attached", default=False), "boolean"),
         AGE,
     ),
     "ipaddresses.networking.k8s.io": (NAME, Column("ParentRef", _parent), AGE),
@@ -150,9 +160,9 @@ EXTENSIONS: Final = {
     "resourceclaims.resource.k8s.io": (NAME, Column("State", _claim_state), AGE),
     "resourceslices.resource.k8s.io": (
         NAME,
-        Column("Node", at("spec.nodeName")),
-        Column("Driver", at("spec.driver")),
-        Column("Pool", at("spec.pool.name")),
+        Column("Node", field_cell("spec.nodeName")),
+        Column("Driver", field_cell("spec.driver")),
+        Column("Pool", field_cell("spec.pool.name")),
         AGE,
     ),
 }

@@ -1,4 +1,4 @@
-"""Tables of services, their addresses, and volumes."""
+"""The columns of Services, endpoints, Ingresses, volumes and storage classes."""
 
 from __future__ import annotations
 
@@ -9,18 +9,26 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     NAME,
     NONE,
     Column,
-    at,
-    listed,
-    number_of,
-    selector,
+    count_cell,
+    field_cell,
+    join_truncated,
+    selector_column,
 )
 
 if TYPE_CHECKING:
     from datetime import datetime
 
+    from decube.parts.orchestrator.model.api import (
+        Endpoints,
+        EndpointSlice,
+        Ingress,
+        PersistentVolume,
+        PersistentVolumeClaim,
+        Service,
+    )
     from decube.parts.orchestrator.model.metadata import Object
 
-_MODES: Final = {
+_ACCESS_MODE_ABBREVIATIONS: Final = {
     "ReadWriteOnce": "RWO",
     "ReadOnlyMany": "ROX",
     "ReadWriteMany": "RWX",
@@ -28,23 +36,23 @@ _MODES: Final = {
 }
 
 
-def _balancers(item: Object) -> list[str]:
-    """Return the addresses of a load balancer."""
-    ingress = item.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
-    return sorted({one.get("ip") or one.get("hostname", "") for one in ingress} - {""})
+def _load_balancer_addresses(obj: Service | Ingress) -> list[str]:
+    """Return the IPs or hostnames in `status.loadBalancer.ingress`."""
+    entries = obj.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
+    return sorted({entry.get("ip") or entry.get("hostname", "") for entry in entries} - {""})
 
 
-def _external_ip(service: Object, _: datetime) -> str:
+def _external_ip(service: Service, _: datetime) -> str:
     spec = service["spec"]
     if spec.get("type") == "ExternalName":
         return str(spec.get("externalName", ""))
     addresses = list(spec.get("externalIPs") or ())
     if spec.get("type") != "LoadBalancer":
         return ",".join(addresses) or NONE
-    return ",".join([*_balancers(service), *addresses]) or "<pending>"
+    return ",".join([*_load_balancer_addresses(service), *addresses]) or "<pending>"
 
 
-def _ports(service: Object, _: datetime) -> str:
+def _ports(service: Service, _: datetime) -> str:
     def shown(port: dict[str, Any]) -> str:
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
         return f"{port['port']}{node_port}/{port.get('protocol', 'TCP')}"
@@ -52,63 +60,67 @@ def _ports(service: Object, _: datetime) -> str:
     return ",".join(map(shown, service["spec"].get("ports") or ())) or NONE
 
 
-def _service_selector(service: Object, _: datetime) -> str:
+def _service_selector(service: Service, _: datetime) -> str:
     labels = service["spec"].get("selector") or {}
     return ",".join(f"{key}={value}" for key, value in sorted(labels.items())) or NONE
 
 
-def _endpoints(item: Object, _: datetime) -> str:
-    return listed(
+def _endpoints(endpoints: Endpoints, _: datetime) -> str:
+    return join_truncated(
         f"{address['ip']}:{port['port']}" if port else address["ip"]
-        for subset in item.get("subsets") or ()
+        for subset in endpoints.get("subsets") or ()
         for port in subset.get("ports") or (None,)
         for address in subset.get("addresses") or ()
     )
 
 
-def _slice_ports(item: Object, _: datetime) -> str:
-    ports = item.get("ports") or ()
-    found = listed(str(port.get("port") or port.get("name") or "*") for port in ports)
-    return found.replace(NONE, "<unset>")
+def _slice_ports(endpoint_slice: EndpointSlice, _: datetime) -> str:
+    ports = endpoint_slice.get("ports") or ()
+    joined = join_truncated(str(port.get("port") or port.get("name") or "*") for port in ports)
+    return joined.replace(NONE, "<unset>")
 
 
-def _slice_addresses(item: Object, _: datetime) -> str:
-    addresses = (one for endpoint in item["endpoints"] or () for one in endpoint["addresses"])
-    return listed(addresses).replace(NONE, "<unset>")
+def _slice_addresses(endpoint_slice: EndpointSlice, _: datetime) -> str:
+    addresses = (
+        address
+        for endpoint in endpoint_slice["endpoints"] or ()
+        for address in endpoint["addresses"]
+    )
+    return join_truncated(addresses).replace(NONE, "<unset>")
 
 
-def _hosts(ingress: Object, _: datetime) -> str:
+def _hosts(ingress: Ingress, _: datetime) -> str:
     hosts = [rule["host"] for rule in ingress["spec"].get("rules") or () if rule.get("host")]
-    return listed(hosts) if hosts else "*"
+    return join_truncated(hosts) if hosts else "*"
 
 
-def _modes(item: Any, _: datetime) -> str:  # noqa: ANN401 - a volume or a claim
-    found = item.get("status", {}).get("accessModes") or item["spec"].get("accessModes") or ()
-    if item["kind"] == "PersistentVolumeClaim" and not item["spec"].get("volumeName"):
+def _access_modes(obj: PersistentVolume | PersistentVolumeClaim, _: datetime) -> str:
+    modes = obj.get("status", {}).get("accessModes") or obj["spec"].get("accessModes") or ()
+    if obj["kind"] == "PersistentVolumeClaim" and not obj["spec"].get("volumeName"):
         return ""
-    return ",".join(short for mode, short in _MODES.items() if mode in found)
+    return ",".join(short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in modes)
 
 
 def _phase(item: Object, now: datetime) -> str:
     is_deleted = bool(item["metadata"].get("deletionTimestamp"))
-    return "Terminating" if is_deleted else str(at("status.phase")(item, now))
+    return "Terminating" if is_deleted else str(field_cell("status.phase")(item, now))
 
 
-def _claim(volume: Object, _: datetime) -> str:
+def _claim(volume: PersistentVolume, _: datetime) -> str:
     claim = volume["spec"].get("claimRef")
     return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
 
-_VOLUME_MODE: Final = Column("VolumeMode", at("spec.volumeMode", "<unset>"), is_wide=True)
+_VOLUME_MODE: Final = Column("VolumeMode", field_cell("spec.volumeMode", "<unset>"), is_wide=True)
 _CLASSES: Final = (
-    Column("StorageClass", at("spec.storageClassName")),
-    Column("VolumeAttributesClass", at("spec.volumeAttributesClassName", "<unset>")),
+    Column("StorageClass", field_cell("spec.storageClassName")),
+    Column("VolumeAttributesClass", field_cell("spec.volumeAttributesClassName", "<unset>")),
 )
-NETWORK: Final = {
+NETWORK_AND_STORAGE_COLUMNS: Final = {
     "services": (
         NAME,
-        Column("Type", at("spec.type")),
-        Column("Cluster-IP", at("spec.clusterIP", NONE)),
+        Column("Type", field_cell("spec.type")),
+        Column("Cluster-IP", field_cell("spec.clusterIP", NONE)),
         Column("External-IP", _external_ip),
         Column("Port(s)", _ports),
         AGE,
@@ -117,62 +129,62 @@ NETWORK: Final = {
     "endpoints": (NAME, Column("Endpoints", _endpoints), AGE),
     "endpointslices.discovery.k8s.io": (
         NAME,
-        Column("AddressType", at("addressType")),
+        Column("AddressType", field_cell("addressType")),
         Column("Ports", _slice_ports),
         Column("Endpoints", _slice_addresses),
         AGE,
     ),
     "ingresses.networking.k8s.io": (
         NAME,
-        Column("Class", at("spec.ingressClassName", NONE)),
+        Column("Class", field_cell("spec.ingressClassName", NONE)),
         Column("Hosts", _hosts),
-        Column("Address", lambda item, _: ",".join(_balancers(item))),
+        Column("Address", lambda item, _: ",".join(_load_balancer_addresses(item))),
         Column("Ports", lambda item, _: "80, 443" if item["spec"].get("tls") else "80"),
         AGE,
     ),
     "ingressclasses.networking.k8s.io": (
         NAME,
-        Column("Controller", at("spec.controller")),
+        Column("Controller", field_cell("spec.controller")),
         AGE,
     ),
     "networkpolicies.networking.k8s.io": (
         NAME,
-        selector("spec.podSelector", name="Pod-Selector", is_wide=False),
+        selector_column("spec.podSelector", name="Pod-Selector", is_wide=False),
         AGE,
     ),
     "persistentvolumes": (
         NAME,
-        Column("Capacity", at("spec.capacity.storage")),
-        Column("Access Modes", _modes),
-        Column("Reclaim Policy", at("spec.persistentVolumeReclaimPolicy")),
+        Column("Capacity", field_cell("spec.capacity.storage")),
+        Column("Access Modes", _access_modes),
+        Column("Reclaim Policy", field_cell("spec.persistentVolumeReclaimPolicy")),
         Column("Status", _phase),
         Column("Claim", _claim),
         *_CLASSES,
-        Column("Reason", at("status.reason")),
+        Column("Reason", field_cell("status.reason")),
         AGE,
         _VOLUME_MODE,
     ),
     "persistentvolumeclaims": (
         NAME,
         Column("Status", _phase),
-        Column("Volume", at("spec.volumeName")),
-        Column("Capacity", at("status.capacity.storage")),
-        Column("Access Modes", _modes),
+        Column("Volume", field_cell("spec.volumeName")),
+        Column("Capacity", field_cell("status.capacity.storage")),
+        Column("Access Modes", _access_modes),
         *_CLASSES,
         AGE,
         _VOLUME_MODE,
     ),
     "storageclasses.storage.k8s.io": (
         NAME,
-        Column("Provisioner", at("provisioner")),
-        Column("ReclaimPolicy", at("reclaimPolicy", "Delete")),
-        Column("VolumeBindingMode", at("volumeBindingMode", "Immediate")),
-        Column("AllowVolumeExpansion", at("allowVolumeExpansion", default=False)),
+        Column("Provisioner", field_cell("provisioner")),
+        Column("ReclaimPolicy", field_cell("reclaimPolicy", "Delete")),
+        Column("VolumeBindingMode", field_cell("volumeBindingMode", "Immediate")),
+        Column("AllowVolumeExpansion", field_cell("allowVolumeExpansion", default=False)),
         AGE,
     ),
     "csinodes.storage.k8s.io": (
         NAME,
-        Column("Drivers", number_of("spec.drivers"), "integer"),
+        Column("Drivers", count_cell("spec.drivers"), "integer"),
         AGE,
     ),
 }

@@ -1,4 +1,4 @@
-"""The status of a pod in one word, as kubectl shows it."""
+"""The columns of pods, like upstream's `printPod`."""
 
 from __future__ import annotations
 
@@ -6,50 +6,64 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, NONE, Column, at, since
+from decube.parts.orchestrator.apiserver.tables.columns import (
+    AGE,
+    NAME,
+    NONE,
+    Column,
+    age_of,
+    field_cell,
+)
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.metadata import Object
-
-_ENDED: Final = ("Succeeded", "Failed")
-
-
-def _is_sidecar(container: dict[str, Any]) -> bool:
-    return container.get("restartPolicy") == "Always"
-
-
-def _statuses(pod: Object, field: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = pod.get("status", {}).get(field) or []
-    return found
-
-
-def _sidecars(pod: Object) -> set[str]:
-    containers = pod["spec"].get("initContainers") or ()
-    return {one["name"] for one in containers if _is_sidecar(one)}
-
-
-def _condition(pod: Object, kind: str) -> dict[str, Any]:
-    conditions = pod.get("status", {}).get("conditions") or ()
-    return next((one for one in conditions if one["type"] == kind), {})
-
-
-def ready(pod: Object, _: datetime) -> str:
-    """Return how many containers are ready, and how many there are."""
-    sidecars = _sidecars(pod)
-    containers = _statuses(pod, "containerStatuses")
-    number = sum(bool(one.get("ready") and one["state"].get("running")) for one in containers)
-    number += sum(
-        bool(one.get("ready") and one.get("started"))
-        for one in _statuses(pod, "initContainerStatuses")
-        if one["name"] in sidecars
+    from decube.parts.orchestrator.model.api import (
+        ContainerStateTerminated,
+        ContainerStatus,
+        Pod,
+        PodCondition,
     )
-    return f"{number}/{len(pod['spec'].get('containers') or ()) + len(sidecars)}"
 
 
-def _ended(state: dict[str, Any]) -> str:
-    """Return why a container ended."""
+def _statuses(pod: Pod) -> list[ContainerStatus]:
+    return pod.get("status", {}).get("containerStatuses") or []
+
+
+def _init_statuses(pod: Pod) -> list[ContainerStatus]:
+    return pod.get("status", {}).get("initContainerStatuses") or []
+
+
+def _sidecars(pod: Pod) -> set[str]:
+    containers = pod["spec"].get("initContainers") or ()
+    return {container["name"] for container in containers if is_sidecar(container)}
+
+
+def _condition(pod: Pod, condition_type: str) -> PodCondition:
+    return find_condition(pod.get("status", {}).get("conditions"), condition_type)
+
+
+def _ready_count(pod: Pod, _: datetime) -> str:
+    """Return the number of ready containers and their total, such as `1/2`, including sidecars."""
+    sidecars = _sidecars(pod)
+    containers = _statuses(pod)
+    count = sum(
+        bool(container.get("ready") and container["state"].get("running"))
+        for container in containers
+    )
+    count += sum(
+        bool(container.get("ready") and container.get("started"))
+        for container in _init_statuses(pod)
+        if container["name"] in sidecars
+    )
+    return f"{count}/{len(pod['spec'].get('containers') or ()) + len(sidecars)}"
+
+
+def _termination_reason(state: ContainerStateTerminated) -> str:
+    """Return the reason, signal or exit code of a terminated container."""
     if state.get("reason"):
         return str(state["reason"])
     if state.get("signal"):
@@ -57,34 +71,37 @@ def _ended(state: dict[str, Any]) -> str:
     return f"ExitCode:{state.get('exitCode', 0)}"
 
 
-def _initializing(pod: Object) -> str:
-    """Return what the pod waits for before its containers start, "" if they may."""
+def _init_status(pod: Pod) -> str:
+    """Return the progress or failure of init containers, such as `Init:0/2`; "" once done."""
     sidecars = _sidecars(pod)
-    for place, one in enumerate(_statuses(pod, "initContainerStatuses")):
-        ended, waiting = one["state"].get("terminated"), one["state"].get("waiting", {})
-        if ended is not None and not ended.get("exitCode"):
+    for index, container in enumerate(_init_statuses(pod)):
+        terminated, waiting = (
+            container["state"].get("terminated"),
+            container["state"].get("waiting", {}),
+        )
+        if terminated is not None and not terminated.get("exitCode"):
             continue
-        if one["name"] in sidecars and one.get("started"):
+        if container["name"] in sidecars and container.get("started"):
             continue
-        if ended is not None:
-            return f"Init:{_ended(ended)}"
+        if terminated is not None:
+            return f"Init:{_termination_reason(terminated)}"
         if waiting.get("reason") not in (None, "", "PodInitializing"):
             return f"Init:{waiting['reason']}"
-        return f"Init:{place}/{len(pod['spec']['initContainers'])}"
+        return f"Init:{index}/{len(pod['spec']['initContainers'])}"
     return ""
 
 
-def _from_containers(pod: Object, reason: str) -> str:
-    """Return the reason of the first container that has one."""
+def _container_reason(pod: Pod, reason: str) -> str:
+    """Return the waiting or termination reason of the first container with one, else `reason`."""
     has_running, error = False, ""
-    for one in reversed(_statuses(pod, "containerStatuses")):
-        state = one["state"]
+    for container in reversed(_statuses(pod)):
+        state = container["state"]
         if state.get("waiting", {}).get("reason"):
             reason = state["waiting"]["reason"]
-        elif (ended := state.get("terminated")) is not None:
-            reason = _ended(ended)
-            error = reason if ended.get("exitCode") else error
-        elif one.get("ready") and state.get("running") is not None:
+        elif (terminated := state.get("terminated")) is not None:
+            reason = _termination_reason(terminated)
+            error = reason if terminated.get("exitCode") else error
+        elif container.get("ready") and state.get("running") is not None:
             has_running = True
     if reason != "Completed":
         return reason
@@ -93,56 +110,59 @@ def _from_containers(pod: Object, reason: str) -> str:
     return error or ("NotReady" if has_running else reason)
 
 
-def status(pod: Object, _: datetime) -> str:
-    """Return the state in one word."""
-    found = pod.get("status", {})
-    phase = found.get("phase", "")
-    reason = found.get("reason") or phase
-    if pod["metadata"].get("deletionTimestamp"):
-        if found.get("reason") == "NodeLost":
+def _status_summary(pod: Pod, _: datetime) -> str:
+    """Return the STATUS column, such as `Running`, `CrashLoopBackOff` or `Terminating`."""
+    status = pod.get("status", {})
+    phase = status.get("phase", "")
+    reason = status.get("reason") or phase
+    if is_terminating(pod):
+        if status.get("reason") == "NodeLost":
             return "Unknown"
-        if phase not in _ENDED:
+        if phase not in TERMINAL_PHASES:
             return "Terminating"
     if _condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
     is_initialized = _condition(pod, "Initialized").get("status") == "True"
-    initializing = _initializing(pod)
+    initializing = _init_status(pod)
     if initializing and not is_initialized:
         return initializing
-    return _from_containers(pod, reason)
+    return _container_reason(pod, reason)
 
 
-def restarts(pod: Object, now: datetime) -> str:
-    """Return how often containers started again, and when the last time was."""
+def _restarts(pod: Pod, now: datetime) -> str:
+    """Return the restart count and the time since the last restart, such as `3 (5m ago)`."""
     sidecars = _sidecars(pod)
-    found = _statuses(pod, "initContainerStatuses")
-    if not _initializing(pod):
-        found = [one for one in found if one["name"] in sidecars]
-        found += _statuses(pod, "containerStatuses")
-    number = sum(one.get("restartCount", 0) for one in found)
-    ends = [one.get("lastState", {}).get("terminated", {}).get("finishedAt") for one in found]
-    last = max((end for end in ends if end), default="")
-    return f"{number} ({since(last, now)} ago)" if number and last else str(number)
+    statuses = _init_statuses(pod)
+    if not _init_status(pod):
+        statuses = [container for container in statuses if container["name"] in sidecars]
+        statuses += _statuses(pod)
+    count = sum(container.get("restartCount", 0) for container in statuses)
+    finish_times = [
+        container.get("lastState", {}).get("terminated", {}).get("finishedAt")
+        for container in statuses
+    ]
+    last = max((finished for finished in finish_times if finished), default="")
+    return f"{count} ({age_of(last, now)} ago)" if count and last else str(count)
 
 
-def _gates(pod: Object, _: datetime) -> str:
+def _readiness_gates(pod: Pod, _: datetime) -> str:
     gates = pod["spec"].get("readinessGates") or ()
     if not gates:
         return NONE
-    number = sum(_condition(pod, one["conditionType"]).get("status") == "True" for one in gates)
-    return f"{number}/{len(gates)}"
+    count = sum(_condition(pod, gate["conditionType"]).get("status") == "True" for gate in gates)
+    return f"{count}/{len(gates)}"
 
 
-PODS: Final = (
+POD_COLUMNS: Final = (
     NAME,
-    Column("Ready", ready),
-    Column("Status", status),
-    Column("Restarts", restarts),
+    Column("Ready", _ready_count),
+    Column("Status", _status_summary),
+    Column("Restarts", _restarts),
     AGE,
-    Column("IP", at("status.podIP", NONE), is_wide=True),
-    Column("Node", at("spec.nodeName", NONE), is_wide=True),
-    Column("Nominated Node", at("status.nominatedNodeName", NONE), is_wide=True),
-    Column("Readiness Gates", _gates, is_wide=True),
+    Column("IP", field_cell("status.podIP", NONE), is_wide=True),
+    Column("Node", field_cell("spec.nodeName", NONE), is_wide=True),
+    Column("Nominated Node", field_cell("status.nominatedNodeName", NONE), is_wide=True),
+    Column("Readiness Gates", _readiness_gates, is_wide=True),
 )
 
 
@@ -170,11 +190,11 @@ class _Spec(TypedDict, total=False):
     readinessGates: Any
 
 
-class _Shown(TypedDict, total=False):
+class _PrintedPod(TypedDict, total=False):
     metadata: _Metadata
     spec: _Spec
     status: Any
 
 
-SHOWN_OF_PODS: Final = msgspec.json.Decoder(_Shown)
-"""Reads only what a table has, in a third of the time."""
+PRINTED_POD_DECODER: Final = msgspec.json.Decoder(_PrintedPod)
+"""Decodes only the fields that the table needs, in a third of the time."""

@@ -1,4 +1,4 @@
-"""Tables of kinds that own pods."""
+"""The columns of workloads, autoscalers and disruption budgets."""
 
 from __future__ import annotations
 
@@ -10,46 +10,45 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     NAME,
     NONE,
     Column,
-    at,
-    containers,
-    duration,
-    number_of,
-    selector,
-    since,
+    age_of,
+    container_columns,
+    count_cell,
+    field_cell,
+    human_duration,
+    selector_column,
 )
+from decube.parts.orchestrator.model.metadata import controller_of
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import ControllerRevision, CronJob, Job
     from decube.parts.orchestrator.model.metadata import Object
 
-_JOB_STATES: Final = (
-    ("Complete", "Complete"),
-    ("Failed", "Failed"),
-    ("Suspended", "Suspended"),
-    ("FailureTarget", "FailureTarget"),
-    ("SuccessCriteriaMet", "SuccessCriteriaMet"),
-)
-_TEMPLATE: Final = containers("spec.template.spec")
-_SELECTOR: Final = selector("spec.selector")
+_JOB_STATES: Final = ("Complete", "Failed", "Suspended", "FailureTarget", "SuccessCriteriaMet")
+_TEMPLATE: Final = container_columns("spec.template.spec")
+_SELECTOR: Final = selector_column("spec.selector")
 
 
 def _count(name: str, path: str) -> Column:
-    return Column(name, at(path, 0), "integer")
+    return Column(name, field_cell(path, 0), "integer")
 
 
 def _ready(item: Object, now: datetime) -> str:
-    wanted, found = at("spec.replicas", 0)(item, now), at("status.readyReplicas", 0)(item, now)
-    return f"{found}/{wanted}"
+    desired, ready = (
+        field_cell("spec.replicas", 0)(item, now),
+        field_cell("status.readyReplicas", 0)(item, now),
+    )
+    return f"{ready}/{desired}"
 
 
-def _job_status(job: Object, _: datetime) -> str:
+def _job_status(job: Job, _: datetime) -> str:
     conditions = job.get("status", {}).get("conditions") or ()
-    met = {one["type"] for one in conditions if one["status"] == "True"}
+    met = {condition["type"] for condition in conditions if condition["status"] == "True"}
     if not met & {"Complete", "Failed"} and job["metadata"].get("deletionTimestamp"):
         return "Terminating"
-    return next((text for kind, text in _JOB_STATES if kind in met), "Running")
+    return next((state for state in _JOB_STATES if state in met), "Running")
 
 
-def _completions(job: Object, _: datetime) -> str:
+def _completions(job: Job, _: datetime) -> str:
     spec, succeeded = job["spec"], job.get("status", {}).get("succeeded", 0)
     if spec.get("completions") is not None:
         return f"{succeeded}/{spec['completions']}"
@@ -57,32 +56,31 @@ def _completions(job: Object, _: datetime) -> str:
     return f"{succeeded}/1 of {parallelism}" if parallelism > 1 else f"{succeeded}/1"
 
 
-def _job_duration(job: Object, now: datetime) -> str:
+def _job_duration(job: Job, now: datetime) -> str:
     status = job.get("status", {})
     if not status.get("startTime"):
         return ""
     end = status.get("completionTime")
     ended = datetime.fromisoformat(end) if end else now
-    return duration((ended - datetime.fromisoformat(status["startTime"])).total_seconds())
+    return human_duration((ended - datetime.fromisoformat(status["startTime"])).total_seconds())
 
 
-def _last_schedule(item: Object, now: datetime) -> str:
-    last = item.get("status", {}).get("lastScheduleTime")
-    return since(last, now) if last else NONE
+def _last_schedule(cron_job: CronJob, now: datetime) -> str:
+    last = cron_job.get("status", {}).get("lastScheduleTime")
+    return age_of(last, now) if last else NONE
 
 
-def _suspended(item: Object, _: datetime) -> str:
-    suspend = item["spec"].get("suspend")
+def _suspended(cron_job: CronJob, _: datetime) -> str:
+    suspend = cron_job["spec"].get("suspend")
     return "<unset>" if suspend is None else str(suspend)
 
 
-def _owner(item: Object, _: datetime) -> str:
-    owners = item["metadata"].get("ownerReferences") or ()
-    found = next((owner for owner in owners if owner.get("controller")), None)
-    if found is None:
+def _owner(revision: ControllerRevision, _: datetime) -> str:
+    owner = controller_of(revision)
+    if owner is None:
         return NONE
-    group = found["apiVersion"].rpartition("/")[0]
-    return f"{found['kind'].lower()}{'.' if group else ''}{group}/{found['name']}"
+    group = owner["apiVersion"].rpartition("/")[0]
+    return f"{owner['kind'].lower()}{'.' if group else ''}{group}/{owner['name']}"
 
 
 _REPLICAS: Final = (
@@ -94,7 +92,7 @@ _REPLICAS: Final = (
     *_TEMPLATE,
     _SELECTOR,
 )
-WORKLOADS: Final = {
+WORKLOAD_COLUMNS: Final = {
     "deployments.apps": (
         NAME,
         Column("Ready", _ready),
@@ -119,7 +117,9 @@ WORKLOADS: Final = {
             lambda item, now: (
                 ",".join(
                     f"{key}={value}"
-                    for key, value in at("spec.template.spec.nodeSelector", {})(item, now).items()
+                    for key, value in field_cell("spec.template.spec.nodeSelector", {})(
+                        item, now
+                    ).items()
                 )
                 or NONE
             ),
@@ -139,25 +139,25 @@ WORKLOADS: Final = {
     ),
     "cronjobs.batch": (
         NAME,
-        Column("Schedule", at("spec.schedule")),
-        Column("Timezone", at("spec.timeZone", NONE)),
+        Column("Schedule", field_cell("spec.schedule")),
+        Column("Timezone", field_cell("spec.timeZone", NONE)),
         Column("Suspend", _suspended, "boolean"),
-        Column("Active", number_of("status.active"), "integer"),
+        Column("Active", count_cell("status.active"), "integer"),
         Column("Last Schedule", _last_schedule),
         AGE,
-        *containers("spec.jobTemplate.spec.template.spec"),
-        selector("spec.jobTemplate.spec.selector"),
+        *container_columns("spec.jobTemplate.spec.template.spec"),
+        selector_column("spec.jobTemplate.spec.selector"),
     ),
     "controllerrevisions.apps": (
         NAME,
         Column("Controller", _owner),
-        Column("Revision", at("revision", 0)),
+        Column("Revision", field_cell("revision", 0)),
         AGE,
     ),
     "poddisruptionbudgets.policy": (
         NAME,
-        Column("Min Available", at("spec.minAvailable", "N/A")),
-        Column("Max Unavailable", at("spec.maxUnavailable", "N/A")),
+        Column("Min Available", field_cell("spec.minAvailable", "N/A")),
+        Column("Max Unavailable", field_cell("spec.maxUnavailable", "N/A")),
         _count("Allowed Disruptions", "status.disruptionsAllowed"),
         AGE,
     ),

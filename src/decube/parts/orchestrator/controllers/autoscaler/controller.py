@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.usage.reports import Usage
+    from decube.parts.orchestrator.usage.reports import UsageCache
     from decube.reconcile.supervisor import ControllerStatus
 
 _PERIOD_S: Final = 15.0
@@ -53,7 +53,7 @@ class Autoscaling:
         self,
         resources: Registry,
         feeds: WatchCaches,
-        usage: Usage,
+        usage: UsageCache,
         clock: Clock,
         status: ControllerStatus | None = None,
     ) -> None:

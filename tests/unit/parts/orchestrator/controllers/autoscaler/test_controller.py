@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.kinds import (
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.usage.reports import Usage, read_reports
+from decube.parts.orchestrator.usage.reports import UsageCache, parse_reports
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ class Scene:
         self.resources = resources
         self.feeds = feeds
         self.clock = clock
-        self.usage = Usage(clock)
+        self.usage = UsageCache(clock)
         self.autoscaling = Autoscaling(resources, feeds, self.usage, clock)
 
     async def create(self, kind: ResourceKind, name: str, **fields: object) -> None:
@@ -62,7 +62,7 @@ class Scene:
         used = {"name": "a", "cpuNanoCores": cpu_milli * 10**6, "memoryBytes": 0}
         pods = [{"namespace": "default", "name": pod, "containers": [used]}]
         node = {**used, "name": "one", "windowSeconds": 1, "pods": pods}
-        self.usage.receive(read_reports({"nodes": [node]}))
+        self.usage.receive(parse_reports({"nodes": [node]}))
 
     async def look(self) -> Object:
         """Let the autoscaler look at its workload, and return it."""
