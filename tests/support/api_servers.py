@@ -23,18 +23,18 @@ from decube.access.users import OWNER
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.apiserver.answers import ChunkedResponse
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
-from decube.parts.orchestrator.apiserver.auditing import Auditor
-from decube.parts.orchestrator.apiserver.incoming import ApiRequest
-from decube.parts.orchestrator.apiserver.limits import DEFAULT_LIMITS, InFlightLimits
-from decube.parts.orchestrator.apiserver.links import AgentLinks
-from decube.parts.orchestrator.apiserver.routes import Router
-from decube.parts.orchestrator.identity.node_certificates import NodeCertificateSigner
+from decube.parts.orchestrator.apiserver.audit import Auditor
+from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
+from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+from decube.parts.orchestrator.apiserver.http.responses import ChunkedResponse
+from decube.parts.orchestrator.apiserver.router import Router
+from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
+from decube.parts.orchestrator.health import Readiness
+from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
 from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.policies.following import PolicyAddresses
-from decube.parts.orchestrator.readiness import Readiness
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -202,7 +202,7 @@ class OwnApi:
             leases,
             self.resources,
             self.feeds,
-            known=known,
+            listers=known,
             guard=self.guard,
             clock=clock,
             token_key=TokenKey("x" * 32),
@@ -232,7 +232,7 @@ class OwnApi:
         scope = {"raw_path": path.encode(), "query_string": query.encode(), "method": "GET"}
         headers = [(b"accept", accept.encode())]
         incoming = ApiRequest({**scope, "headers": headers, "client": ("127.0.0.1", 1)}, _nothing)
-        found = await self._routes.answer(incoming)
+        found = await self._routes.route(incoming)
         assert isinstance(found, ChunkedResponse)
         return found.content
 

@@ -143,7 +143,7 @@ async def open_application(
     orchestrator = None
     if settings.orchestrator.enabled:
         orchestrator = await _orchestrator(facts, common)
-        orchestrator.part.api.metrics.add_to(metrics)
+        orchestrator.part.api.metrics.register_with(metrics)
         metrics.register(orchestrator.part.health)
         real_pods.writer = orchestrator.part.flat_pods
         parts += (orchestrator.part, orchestrator.connection_details)

@@ -95,7 +95,7 @@ class Orchestrator:
             ) from error
         self.connection_details = ConnectionDetailsPart(
             self.part.servers,
-            self._files.identity().authority,
+            self._files.identity().ca_pem,
             self._files.kubeconfig.absolute(),
         )
         facts.part_problems.append(self.part.health.problem)

@@ -2,23 +2,41 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+import structlog
 from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from decube.kit.errors import DecubeError
+from decube.parts.orchestrator.model.kinds import NAMESPACES, SERVICE_ACCOUNTS, SERVICES
 from decube.parts.orchestrator.registry.storage.unreadable import object_name
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Awaitable, Callable, Iterator
 
     from prometheus_client import Metric
 
+    from decube.kit.clock import Clock
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.reconcile.supervisor import Supervisor
+    from decube.serving.node_info import NodeInfoSource
+    from decube.store.protocol import Store
 
 _NAMED_MAX: Final = 5
+_REQUIRED_KEYS: Final = (
+    NAMESPACES.key("", "default"),
+    SERVICE_ACCOUNTS.key("default", "default"),
+    SERVICES.key("default", "kubernetes"),
+)
+_POLL_S: Final = 0.02
+_START_S_MAX: Final = 10.0
+"""How long server startup waits for readiness. Without a leader it can take longer."""
+_log = structlog.get_logger("decube.kubernetes")
 
 
 class OrchestratorHealth(Collector):
@@ -49,3 +67,54 @@ class OrchestratorHealth(Collector):
             unreadable.add_metric([resource], count)
         yield unreadable
         yield from self._supervisor.collect()
+
+
+class Readiness:
+    """Becomes ready once RBAC is loaded and the leader has created the system objects.
+
+    Pods need the default ServiceAccount, and their programs the Service `kubernetes`. `server`
+    provides the store's health, which the probes also report.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        wait_for_roles: Callable[[], Awaitable[None]],
+        clock: Clock,
+        server: NodeInfoSource | None = None,
+    ) -> None:
+        self.server = server
+        self._store = store
+        self._wait_for_roles = wait_for_roles
+        self._clock = clock
+        self._ready = asyncio.Event()
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether RBAC is loaded and the system objects exist."""
+        return self._ready.is_set()
+
+    async def wait_until_ready(self) -> None:
+        """Wait until the API is ready, or log a warning after a timeout."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_START_S_MAX):
+                await self._ready.wait()
+        if not self.is_ready:
+            _log.warning("the Kubernetes API is not ready yet: its first objects are missing")
+
+    async def run(self) -> None:
+        """Poll until the API is ready."""
+        await self._wait_for_roles()
+        while not await self._has_objects():
+            await self._clock.sleep(_POLL_S)
+        self._ready.set()
+
+    async def _has_objects(self) -> bool:
+        try:
+            for key in _REQUIRED_KEYS:
+                request = RangeRequest(range=KeyRange(key), count_only=True)
+                if not (await self._store.range(request)).count:
+                    return False
+        except DecubeError:
+            return False
+        return True

@@ -11,12 +11,12 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.api_servers import ApiServers
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
-from decube.parts.orchestrator.apiserver.auditing import Auditor
+from decube.parts.orchestrator.apiserver.audit import Auditor
 from decube.parts.orchestrator.apiserver.flat_pods import FlatPodWriter
-from decube.parts.orchestrator.apiserver.links import AgentLinks
-from decube.parts.orchestrator.apiserver.routes import Router
-from decube.parts.orchestrator.apiserver.tunnels import PodTunnels
-from decube.parts.orchestrator.beginning import bootstrap_cluster, create_system_objects
+from decube.parts.orchestrator.apiserver.router import Router
+from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
+from decube.parts.orchestrator.apiserver.streaming.tunnels import PodTunnels
+from decube.parts.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
 from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
 from decube.parts.orchestrator.controllers.certificate_signing import CertificateRequests
 from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
@@ -26,13 +26,11 @@ from decube.parts.orchestrator.controllers.manager import (
     planners,
 )
 from decube.parts.orchestrator.controllers.node_lifecycle.health import GRACE_S
-from decube.parts.orchestrator.health import OrchestratorHealth
+from decube.parts.orchestrator.health import OrchestratorHealth, Readiness
 from decube.parts.orchestrator.identity.files import derive_ca
-from decube.parts.orchestrator.identity.node_certificates import NodeCertificateSigner
+from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.parts.orchestrator.identity.token_key import TokenKey
-from decube.parts.orchestrator.identity.user_certificates import UserCertificateSigner
 from decube.parts.orchestrator.policies.following import PolicyAddresses
-from decube.parts.orchestrator.readiness import Readiness
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.service import Registry

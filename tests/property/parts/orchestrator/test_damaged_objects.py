@@ -24,7 +24,7 @@ from tests.support.stores import embedded
 from decube.parts.orchestrator.controllers.manager import planners
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds
-from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.rows import decode, encode

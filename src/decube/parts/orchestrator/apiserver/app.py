@@ -9,7 +9,8 @@ import structlog
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Exhausted, Invalid, Unauthenticated, mapping_of
-from decube.parts.orchestrator.apiserver.answers import (
+from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     RawResponse,
     Response,
@@ -17,7 +18,6 @@ from decube.parts.orchestrator.apiserver.answers import (
     error_response,
     warning_headers,
 )
-from decube.parts.orchestrator.apiserver.incoming import ApiRequest
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.open_streams import OpenStreams
@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 
     from litestar.types import Scope as LitestarScope
 
-    from decube.parts.orchestrator.apiserver.answers import Headers
-    from decube.parts.orchestrator.apiserver.auditing import Auditor, RequestAudit
-    from decube.parts.orchestrator.apiserver.routes import Router
+    from decube.parts.orchestrator.apiserver.audit import Auditor, RequestAudit
+    from decube.parts.orchestrator.apiserver.http.responses import Headers
+    from decube.parts.orchestrator.apiserver.router import Router
     from decube.serving.open_streams import Revocation
     from decube.serving.rest.streams import Drain
 

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
-from decube.parts.orchestrator.apiserver.request import Target
+from decube.parts.orchestrator.apiserver.http.request_info import Target
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
 from decube.parts.orchestrator.registry.deletion import check_preconditions
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.model.pod_writes import PodPatch, PodReference
-    from decube.parts.orchestrator.apiserver.access import AccessControl
+    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
     from decube.parts.orchestrator.model.errors import Reason
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches

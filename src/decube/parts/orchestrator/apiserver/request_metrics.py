@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.request import Target
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
 
 _LABELS: Final = ("verb", "group", "version", "resource", "subresource", "scope")
 _VERBS: Final = {"create": "POST", "update": "PUT"}

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.validation.certificate_requests import CLIENT_SIG
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.identity.user_certificates import UserCertificateSigner
+    from decube.parts.orchestrator.identity.signers import UserCertificateSigner
     from decube.parts.orchestrator.model.metadata import Object
 
 

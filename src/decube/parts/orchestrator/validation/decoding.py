@@ -8,7 +8,7 @@ import msgspec
 
 from decube.kit.document_limits import TooLarge
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.model.schema.values import WrongType
 

@@ -8,8 +8,8 @@ import pytest
 from tests.support.api_servers import OwnApi, Request
 from tests.support.stores import embedded
 
-from decube.parts.orchestrator.apiserver.answers import error_response
-from decube.parts.orchestrator.apiserver.limits import InFlightLimiter, InFlightLimits
+from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter, InFlightLimits
+from decube.parts.orchestrator.apiserver.http.responses import error_response
 from decube.parts.orchestrator.model.errors import StatusError
 
 PODS = "/api/v1/pods"
@@ -17,7 +17,7 @@ PODS = "/api/v1/pods"
 
 def test_requests_above_a_limit_are_refused_until_others_end() -> None:
     """The number of lists and watches had no limit."""
-    limit = InFlightLimiter("lists", running_max=3, of_user_max=2)
+    limit = InFlightLimiter("lists", running_max=3, per_user_max=2)
     with limit.running("a"):
         with limit.running("a"):
             with (

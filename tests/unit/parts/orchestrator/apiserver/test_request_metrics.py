@@ -5,7 +5,7 @@ from __future__ import annotations
 from prometheus_client import CollectorRegistry
 
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.apiserver.request import Target
+from decube.parts.orchestrator.apiserver.http.request_info import Target
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.kinds import kind_of
 
@@ -20,7 +20,7 @@ def labels(verb: str, scope: str) -> dict[str, str]:
 async def test_requests_are_counted_and_measured() -> None:
     registry, clock = CollectorRegistry(), ManualClock()
     metrics = RequestMetrics(clock)
-    metrics.add_to(registry)
+    metrics.register_with(registry)
     began_s = clock.monotonic_s()
     with metrics.running(Target(PODS, "create", "default"), 201, began_s):
         await clock.advance(0.3)
@@ -35,7 +35,7 @@ async def test_requests_are_counted_and_measured() -> None:
 def test_running_watches_are_counted_without_a_duration() -> None:
     registry, clock = CollectorRegistry(), ManualClock()
     metrics = RequestMetrics(clock)
-    metrics.add_to(registry)
+    metrics.register_with(registry)
     watching = labels("WATCH", "cluster")
     value = registry.get_sample_value
     with metrics.running(Target(PODS, "watch"), 200, clock.monotonic_s()):

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.apiserver.tables.answers import rows_to_table
-from decube.parts.orchestrator.apiserver.tables.autoscalers import AUTOSCALER_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.columns import human_duration
+from decube.parts.orchestrator.apiserver.tables.convertor import rows_to_table
 from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSION_COLUMNS
 from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS
+from decube.parts.orchestrator.apiserver.tables.workloads import AUTOSCALER_COLUMNS
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.store.types import KeyValue, Revision

@@ -181,7 +181,7 @@ class Autoscaling:
             measured = self._usage.of_pod(pod["spec"].get("nodeName", ""), namespace, name)
             parts = [
                 part
-                for part in (measured.parts if measured else ())
+                for part in (measured.consumers if measured else ())
                 if container in ("", part.name)
             ]
             if measured and parts:

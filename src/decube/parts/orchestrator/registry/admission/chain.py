@@ -16,7 +16,7 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.admission.plugins.default_classes import (

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import Obje
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomType
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.model.schema.reading import Unknown
+    from decube.parts.orchestrator.model.schema.decoder import Unknown
 
 # How many of each cost as much as decoding and validating one plain value.
 _DEFAULT_BYTES_PER_VALUE: Final = 100

@@ -17,7 +17,7 @@ import msgspec
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import ObjectT, kind_of
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.model.schema.decoder import Unknown
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.storage import records, versions
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Generic, cast
 from typing_extensions import TypeVar
 
 from decube.parts.orchestrator.model.metadata import Object
-from decube.parts.orchestrator.model.schema.reading import Unknown, reader_of
+from decube.parts.orchestrator.model.schema.decoder import Unknown, reader_of
 from decube.parts.orchestrator.model.schema.types import fields_of, type_of
 from decube.parts.orchestrator.validation import formats
 

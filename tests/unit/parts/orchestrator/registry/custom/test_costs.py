@@ -10,7 +10,7 @@ from decube.kit.document_limits import TooLarge
 from decube.kit.offload import LARGE
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.model.schema.decoder import Unknown
 from decube.parts.orchestrator.registry.custom.compiled_schema import cost_of
 from decube.parts.orchestrator.registry.custom.schema.object_validation import Checker
 from decube.parts.orchestrator.registry.custom.schema.structural import Schema, read_value

@@ -11,7 +11,7 @@ import pytest
 from decube.parts.orchestrator.model.custom_types import CustomType, ScalePaths
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.model.schema.decoder import Unknown
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.storage.rows import decode, encode, response_json
 from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy

@@ -9,7 +9,7 @@ import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import NAMESPACES, SERVICES, kind_of
-from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import Unknown, read
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 

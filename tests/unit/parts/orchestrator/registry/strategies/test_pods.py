@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import Unknown, read
 from decube.parts.orchestrator.registry.strategies.core.pods import PodStrategy
 from decube.parts.orchestrator.validation.images import default_pull_policy
 from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_template

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.document_limits import TooLarge, abridged
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.schema.reading import Unknown
+from decube.parts.orchestrator.model.schema.decoder import Unknown
 from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import RULES, check_rule_fields
 from decube.parts.orchestrator.registry.custom.schema.object_validation import Checker

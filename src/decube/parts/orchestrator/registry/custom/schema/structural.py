@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.document_limits import EXPANSION_BYTES_MAX, TooLarge
-from decube.parts.orchestrator.model.schema.reading import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import Unknown, read
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, WHOLE, Shape, shape_of
 

@@ -1,0 +1,143 @@
+"""Audit logging of the Kubernetes API, with the fields of kube-apiserver's audit events.
+
+Every request is logged at the stage `response-complete`. Watches and connections to pods are also
+logged at `response-started`.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from decube.access.permissions import Attributes, Permission
+from decube.access.users import ANONYMOUS
+from decube.kit.clock import SystemClock
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.apiserver.auth.access_control import selected_name
+from decube.parts.orchestrator.apiserver.http.request_info import request_info
+from decube.serving.rest.errors import REQUEST_ID_KEY
+from decube.serving.rest.transport.connection import address_of
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from litestar.types import Scope
+
+    from decube.access.audit.log import AuditLog
+    from decube.access.audit.policy import Stage
+    from decube.access.guard import Guard
+    from decube.access.permissions import Verb
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import RequestInfo
+    from decube.parts.orchestrator.apiserver.http.responses import Headers, Response
+
+    Send = Callable[[dict[str, Any]], Awaitable[None]]
+
+_CLOCK: Final = SystemClock()
+_IDS: Final = RandomIds()
+_UNAUTHORIZED, _FORBIDDEN, _INTERNAL = 401, 403, 500
+_REQUEST_ID: Final = re.compile(r"[A-Za-z0-9._~+/=-]{1,128}")
+_NAME_LENGTH_MAX: Final = 256
+
+
+class Auditor:
+    """Starts the audit of each request. Without an audit log, nothing is recorded."""
+
+    def __init__(self, guard: Guard) -> None:
+        self._guard = guard
+
+    def begin(self, request: ApiRequest, started_s: float) -> RequestAudit:
+        """Return the audit context of a new request."""
+        return RequestAudit(self._guard.audit, request, started_s)
+
+
+class RequestAudit:
+    """The audit context of one request. `reason` says why it failed or its stream was ended."""
+
+    __slots__ = ("_body", "_id", "_log", "_request", "_started_s", "_status", "reason")
+
+    def __init__(self, log: AuditLog | None, request: ApiRequest, started_s: float) -> None:
+        self._log = log
+        self._request = request
+        self._started_s = started_s
+        self._id = "" if log is None else _request_id(request)
+        self._status, self._body = _INTERNAL, b""
+        self.reason = ""
+
+    def respond(self, response: Response) -> Headers:
+        """Record a complete response, and return its headers with `Audit-Id` added."""
+        if self._log is None:
+            return response.headers
+        self._status, self._body = response.status, response.body
+        return [*response.headers, (b"audit-id", self._id.encode())]
+
+    def stream(self, send: Send, *, is_long_running: bool = True) -> Send:
+        """Wrap `send` to record the status, which for a pod connection comes from the agent."""
+        if self._log is None:
+            return send
+
+        def observe(message: dict[str, Any]) -> Awaitable[None]:
+            if message["type"] == "http.response.start":
+                self._status = message["status"]
+                message["headers"] = [*message["headers"], (b"audit-id", self._id.encode())]
+                if is_long_running:
+                    self._record("response-started")
+            return send(message)
+
+        return observe
+
+    def end(self) -> None:
+        """Log the stage `response-complete`."""
+        self._record("response-complete")
+
+    def _record(self, stage: Stage) -> None:
+        log, request = self._log, self._request
+        if log is None:
+            return
+        info = request_info(request.method, request.path, request.query)
+        attributes = _attributes_of(request, info)
+        user = request.impersonator or request.user or ANONYMOUS
+        is_allowed = self._status not in (_UNAUTHORIZED, _FORBIDDEN)
+        # Bodies of non-resource URLs can hold credentials, which the audit policy cannot exclude.
+        has_object = is_allowed and request.target is not None
+        has_request = has_object and log.has_request_body(user, attributes)
+        has_response = has_object and log.has_response_body(user, attributes)
+        query = request.scope["query_string"].decode("latin-1")
+        log.record(
+            log.Entry(
+                request_id=self._id,
+                user=user,
+                impersonated=None if request.impersonator is None else request.user,
+                address=address_of(cast("Scope", request.scope)),
+                forwarded_for=request.header(b"x-forwarded-for") or request.header(b"x-real-ip"),
+                user_agent=request.header(b"user-agent"),
+                request_uri=f"{request.path}?{query}" if query else request.path,
+                api_version=info.version,
+                wanted=attributes,
+                is_allowed=is_allowed,
+                status=self._status,
+                reason=self.reason,
+                duration_s=_CLOCK.monotonic_s() - self._started_s,
+                stage=stage,
+                request_body=request.content if has_request else b"",
+                response_body=self._body if has_response else b"",
+            )
+        )
+
+
+def _attributes_of(request: ApiRequest, info: RequestInfo) -> Attributes:
+    """Return the verb, resource and name of a request, whether or not it was allowed."""
+    options = request.write_options
+    name = info.name or request.object_name or (options.created_name if options else "")
+    name = (name or selected_name(info.verb, request.query))[:_NAME_LENGTH_MAX]
+    resource = f"{info.resource}/{info.subresource}" if info.subresource else info.resource
+    permission = Permission(cast("Verb", info.verb), resource, info.group)
+    return Attributes(permission, info.namespace, name, "" if resource else request.path)
+
+
+def _request_id(request: ApiRequest) -> str:
+    """Return the audit ID from the client's headers or the REST listener, or generate one."""
+    request_id = request.header(b"audit-id") or request.header(b"x-request-id")
+    if _REQUEST_ID.fullmatch(request_id):
+        return request_id
+    return request.scope.get("state", {}).get(REQUEST_ID_KEY) or _IDS.request_id()

@@ -1,0 +1,191 @@
+"""Authenticates and authorizes requests to the Kubernetes API."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, cast
+
+from decube.access.authorization.rules import ALL
+from decube.access.guard import Presented
+from decube.access.permissions import Attributes, Permission, denial_message
+from decube.access.users import ANONYMOUS, OWNER, User
+from decube.kit.errors import Denied, Unauthenticated
+from decube.parts.orchestrator.apiserver.auth.impersonation import (
+    IMPERSONATION_HEADERS,
+    impersonated_user,
+)
+from decube.parts.orchestrator.identity.join_tokens import is_join_token
+from decube.parts.orchestrator.model.errors import StatusError, forbidden
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.node_users import node_of
+from decube.serving.open_streams import Permit
+from decube.serving.rest.access import check_session, session_of
+from decube.serving.rest.transport.connection import address_of, certificate_of, is_owner
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from litestar.types import Scope
+
+    from decube.access.always_on import AlwaysOn
+    from decube.access.permissions import Verb
+    from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
+    from decube.parts.orchestrator.model.metadata import Object
+
+_PATH_VERBS: Final[Mapping[str, Verb]] = {
+    "GET": "get",
+    "POST": "create",
+    "PUT": "update",
+    "PATCH": "patch",
+    "DELETE": "delete",
+}
+_INTERACTIVE_SUBRESOURCES: Final = ("attach", "exec", "portforward")
+"""Their WebSocket upgrade is a GET, but they require the verb `create` too."""
+_EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
+_NAME_SELECTOR: Final = re.compile(r"metadata\.name==?([^=]+)")
+
+
+class AccessControl:
+    """Applies the server's guard, service account tokens and the node authorizer to requests."""
+
+    def __init__(
+        self,
+        guard: AlwaysOn,
+        accounts: ServiceAccountAuthenticator,
+        node_authorizer: NodeAuthorizer,
+    ) -> None:
+        self._guard = guard
+        self._node_authorizer = node_authorizer
+        self._accounts = accounts
+
+    async def authenticate_request(self, request: ApiRequest) -> User:
+        """Set and return `request.user`, after any impersonation. Raises `StatusError`."""
+        try:
+            user = await self._identify(_credential_of(request))
+        except Unauthenticated as error:
+            raise StatusError("Unauthorized", error.message) from error
+        request.user = user
+        if request.has_any_header(IMPERSONATION_HEADERS):
+            request.user = impersonated_user(self._guard, user, request)
+            request.impersonator = user
+        return request.user
+
+    def permit_of(self, request: ApiRequest) -> Permit:
+        """Return the callbacks that revalidate a watch or stream while it stays open."""
+        scope, credential = cast("Scope", request.scope), _credential_of(request)
+        user = request.user or ANONYMOUS
+        registration = self._node_authorizer.registration_of(user)
+
+        async def reauthenticate() -> object:
+            await check_session(scope)
+            await self._identify(credential)
+            return self._guard.policy_version, self._node_authorizer.version_of(user)
+
+        def reauthorize() -> None:
+            if registration and registration != self._node_authorizer.registration_of(user):
+                raise Denied(f'node "{node_of(user)}" was deleted')
+            try:
+                if request.impersonator is not None:
+                    impersonated_user(self._guard, request.impersonator, request)
+                if request.target is not None:
+                    self.authorize_request(user, request.target, request.query)
+            except StatusError as error:
+                raise Denied(error.message) from error
+
+        return Permit((credential, session_of(scope), user), reauthenticate, reauthorize)
+
+    async def _identify(self, credential: Presented | None) -> User:
+        """Return the user that a credential identifies. Raises `Unauthenticated`."""
+        if credential is None:
+            return OWNER
+        scheme, _, token = credential.authorization.partition(" ")
+        if scheme.lower() == "bearer":
+            identified = await self._accounts.identify(token.strip())
+            if identified is not None:
+                return identified.user
+        result = self._guard.authenticate(credential)
+        return result if isinstance(result, User) else await result
+
+    def authorize_request(self, user: User, target: Target, query: Mapping[str, str]) -> None:
+        """Authorize a resource request by its path and query. Raises `StatusError`."""
+        self.authorize(user, target, query)
+        if target.verb == "get" and target.subresource in _INTERACTIVE_SUBRESOURCES:
+            self.authorize(user, target._replace(verb="create"))
+
+    def authorize(self, user: User, target: Target, query: Mapping[str, str] | None = None) -> None:
+        """Authorize a verb on a resource, by node authorizer or RBAC. Raises `StatusError`."""
+        kind = target.kind
+        if self._node_authorizer.allows(user, target, query or {}):
+            return
+        suffix = f"/{target.subresource}" if target.subresource else ""
+        permission = Permission(cast("Verb", target.verb), f"{kind.resource}{suffix}", kind.group)
+        name = target.name or selected_name(target.verb, query)
+        # A Namespace counts as inside itself, so that its own Roles can grant access to it.
+        namespace = target.name if kind.group_resource == "namespaces" else target.namespace
+        action = Attributes(permission, namespace, name)
+        try:
+            self._guard.check(user, action)
+        except (Denied, Unauthenticated) as error:
+            raise forbidden(kind, name, denial_message(user.name, action)) from error
+
+    def authorize_approval(self, user: User, csr: Object) -> None:
+        """Authorize the verb `approve` on the signer of a CSR. Raises `StatusError`."""
+        signer = csr["spec"]["signerName"]
+        domain, _, _ = signer.partition("/")
+        for name in (signer, f"{domain}/*"):
+            permission = Permission(cast("Verb", "approve"), "signers", "certificates.k8s.io")
+            with suppress(Denied, Unauthenticated):
+                self._guard.check(user, Attributes(permission, name=name))
+                return
+        message = f'user not permitted to approve requests with signerName "{signer}"'
+        kind = kind_of(csr["apiVersion"], csr["kind"])
+        raise forbidden(kind, csr["metadata"]["name"], message)
+
+    def authorize_node_credentials(self, user: User) -> None:
+        """Require cluster-admin, because a join token grants an identity. Raises `StatusError`."""
+        try:
+            self._guard.check(user, _EVERYTHING)
+        except (Denied, Unauthenticated) as error:
+            message = (
+                f'User "{user.name}" cannot issue credentials for nodes: that needs the role '
+                "cluster-admin"
+            )
+            raise StatusError("Forbidden", message) from error
+
+    async def authorize_secret_write(self, user: User, secret: Object, _: Object | None) -> None:
+        """Require cluster-admin for writing a Secret that is a join token. Raises `StatusError`."""
+        if is_join_token(secret):
+            self.authorize_node_credentials(user)
+
+    def authorize_non_resource(self, user: User, request: ApiRequest) -> None:
+        """Authorize a request for a non-resource URL, such as `/apis`. Raises `StatusError`."""
+        verb, path = _PATH_VERBS.get(request.method, "get"), request.path
+        try:
+            self._guard.check(user, Attributes(Permission(verb, ""), path=path))
+        except (Denied, Unauthenticated) as error:
+            message = f'forbidden: User "{user.name}" cannot {verb} path "{path}"'
+            raise StatusError("Forbidden", message) from error
+
+
+def _credential_of(request: ApiRequest) -> Presented | None:
+    """Return the credential of a request; None for the owner's socket, which needs none."""
+    authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
+    if is_owner(scope):
+        return None
+    certificate = None if authorization else certificate_of(scope)
+    return Presented(authorization, certificate, address_of(scope))
+
+
+def selected_name(verb: str, query: Mapping[str, str] | None) -> str:
+    """Return the name that the field selector of a list or watch requires, or ""."""
+    if not query or verb not in ("list", "watch"):
+        return ""
+    selector = query.get("fieldSelector", "")
+    if "\\" in selector:
+        return ""  # an escaped comma does not end a term
+    terms = map(_NAME_SELECTOR.fullmatch, selector.split(","))
+    return next((match[1] for match in terms if match), "")

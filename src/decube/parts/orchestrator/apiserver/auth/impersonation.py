@@ -1,0 +1,72 @@
+"""User impersonation, as with `kubectl --as`. Each impersonated attribute needs permission."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote
+
+from decube.access.authorization.types import SERVICE_ACCOUNT_PREFIX
+from decube.access.permissions import Attributes, Permission, denial_message
+from decube.access.users import ANONYMOUS, UNAUTHENTICATED, User, groups_of_user
+from decube.kit.errors import Denied, Unauthenticated
+from decube.parts.orchestrator.identity.account_tokens import groups_of_account
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+
+if TYPE_CHECKING:
+    from decube.access.guard import Guard
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+
+IMPERSONATION_HEADERS: Final = frozenset(
+    {b"impersonate-user", b"impersonate-group", b"impersonate-uid"}
+)
+_EXTRA: Final = b"impersonate-extra-"
+_GROUP: Final = "authentication.k8s.io"
+
+
+def impersonated_user(guard: Guard, user: User, request: ApiRequest) -> User:
+    """Authorize the `Impersonate-*` headers, and return their user. Raises `StatusError`."""
+    name, uid = request.header(b"impersonate-user"), request.header(b"impersonate-uid")
+    if not name:
+        raise bad_request("groups and ids can be impersonated only together with a user")
+    groups = tuple(request.headers(b"impersonate-group"))
+    extra = {
+        unquote(field.removeprefix(_EXTRA).decode("latin-1")): tuple(request.headers(field))
+        for field, _ in request.scope["headers"]
+        if field.startswith(_EXTRA)
+    }
+    actions = [_action("groups", group) for group in groups]
+    actions += [_action("uids", uid, _GROUP)] if uid else []
+    actions += [
+        _action(f"userextras/{key}", value, _GROUP) for key in extra for value in extra[key]
+    ]
+    namespace, _, account = name.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
+    if name.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and account and ":" not in account:
+        actions.insert(0, _action("serviceaccounts", account, namespace=namespace))
+        groups = groups or groups_of_account(namespace)
+    else:
+        actions.insert(0, _action("users", name))
+    for action in actions:
+        _authorize(guard, user, action)
+    if name == ANONYMOUS.name or UNAUTHENTICATED in groups:
+        groups = tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
+    else:
+        groups = groups_of_user(groups)
+    return User(name=name, groups=groups, uid=uid, method=user.method, extra=tuple(extra.items()))
+
+
+def _action(resource: str, name: str, group: str = "", namespace: str = "") -> Attributes:
+    return Attributes(Permission("impersonate", resource, group), namespace, name)
+
+
+def _authorize(guard: Guard, user: User, action: Attributes) -> None:
+    try:
+        guard.check(user, action)
+    except (Denied, Unauthenticated) as error:
+        permission = action.permission
+        group_resource = f"{permission.resource.partition('/')[0]}.{permission.group}".removesuffix(
+            "."
+        )
+        message = (
+            f'{group_resource} "{action.name}" is forbidden: {denial_message(user.name, action)}'
+        )
+        raise StatusError("Forbidden", message) from error

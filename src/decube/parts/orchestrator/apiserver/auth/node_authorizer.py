@@ -1,0 +1,217 @@
+"""The node authorizer: an agent may read what its pods need, and write its own objects.
+
+It runs before RBAC, so agents need no role binding. The NodeRestriction admission plugin then
+checks the content of their writes.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.parts.orchestrator.model.kinds import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTACHMENTS,
+)
+from decube.parts.orchestrator.model.local_volumes import NODE_LABEL
+from decube.parts.orchestrator.model.node_users import node_of
+from decube.parts.orchestrator.model.pods import referenced_objects
+from decube.parts.orchestrator.model.volumes import is_bound_to
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from decube.access.users import User
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+
+_READ_VERBS: Final = ("get", "list", "watch")
+_NODE_LEASE_NAMESPACE: Final = "kube-node-lease"
+_READABLE: Final = frozenset(
+    {
+        "csidrivers.storage.k8s.io",
+        "endpoints",
+        "endpointslices.discovery.k8s.io",
+        "namespaces",
+        "networkpolicies.networking.k8s.io",
+        "nodes",
+        "runtimeclasses.node.k8s.io",
+        "services",
+        "storageclasses.storage.k8s.io",
+    }
+)
+"""The resources that every agent may read cluster-wide."""
+_OWN_OBJECT_ACTIONS: Final[Mapping[str, frozenset[tuple[str, str]]]] = {
+    "nodes": frozenset({("update", "status"), ("patch", "status"), ("update", ""), ("patch", "")}),
+    "csinodes.storage.k8s.io": frozenset(
+        {("get", ""), ("update", ""), ("patch", ""), ("delete", "")}
+    ),
+}
+"""The verbs and subresources that an agent may use on the object named after its node."""
+_OWN_POD_ACTIONS: Final = frozenset(
+    {("get", ""), ("delete", ""), ("update", "status"), ("patch", "status"), ("create", "eviction")}
+)
+"""The verbs and subresources that an agent may use on the pods bound to its node."""
+_REFERENCED_OBJECT_WRITES: Final = frozenset(
+    {
+        ("persistentvolumeclaims", "patch", "status"),
+        ("persistentvolumeclaims", "update", "status"),
+        ("serviceaccounts", "create", "token"),
+    }
+)
+"""The writes that an agent may make to objects that its pods reference."""
+_CSI_SECRET_FIELDS: Final = ("nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef")
+_CREATABLE: Final = frozenset(
+    {
+        "csinodes.storage.k8s.io",
+        "events",
+        "events.events.k8s.io",
+        "nodereports.metrics.decube.io",
+        "nodes",
+        "pods",
+    }
+)
+
+
+class NodeAuthorizer:
+    """Authorizes agents by the pods that the watch cache has for their node."""
+
+    def __init__(self, watch_caches: WatchCaches) -> None:
+        self._watch_caches = watch_caches
+
+    def allows(self, user: User, target: Target, query: Mapping[str, str]) -> bool:
+        """Return whether the user is an agent whose node entitles it to this request."""
+        if not (node := node_of(user)):
+            return False
+        if target.kind is PODS and (target.subresource or target.verb != "create"):
+            return self._allows_pod_request(node, target, query)
+        if target.kind is VOLUME_ATTACHMENTS:
+            return target.verb == "get" and self._is_own_attachment(node, target)
+        if target.kind is PERSISTENT_VOLUMES:
+            return _allows_volume_request(node, target, query)
+        return (
+            _is_allowed_for_all_nodes(target)
+            or _is_own_object(node, target)
+            or self._is_referenced_by_pod(node, target, query)
+        )
+
+    def registration_of(self, user: User) -> int:
+        """Return the create revision of an agent's Node, 0 if there is none."""
+        node = node_of(user)
+        entry = self._watch_caches.of(NODES).cache.get(NODES.key("", node)) if node else None
+        return 0 if entry is None else entry.row.create_revision
+
+    def version_of(self, user: User) -> int:
+        """Return a hash of an agent's Node and pods, which changes whenever it may lose access."""
+        if not (node := node_of(user)):
+            return 0
+        pods = self._watch_caches.of(PODS).cache.select("node", node)
+        return hash((self.registration_of(user), *[pod.row.create_revision for pod in pods]))
+
+    def _is_own_attachment(self, node: str, target: Target) -> bool:
+        entry = self._watch_caches.of(VOLUME_ATTACHMENTS).cache.get(
+            VOLUME_ATTACHMENTS.key(*target.key)
+        )
+        if entry is None or target.subresource:
+            return False
+        return bool(msgspec.json.decode(entry.row.value)["spec"]["nodeName"] == node)
+
+    def _allows_pod_request(self, node: str, target: Target, query: Mapping[str, str]) -> bool:
+        if not target.name:
+            selector = query.get("fieldSelector", "")
+            # An escaped comma does not end a term.
+            selects_own = "\\" not in selector and f"spec.nodeName={node}" in selector.split(",")
+            return target.verb in ("list", "watch") and selects_own
+        if (target.verb, target.subresource) not in _OWN_POD_ACTIONS:
+            return False
+        entry = self._watch_caches.of(PODS).cache.get(PODS.key(*target.key))
+        if entry is None:
+            # Usually this ends in NotFound. If the cache merely lags, admission checks the node.
+            return target.verb in ("get", "delete", "patch")
+        return entry.view.spec.node_name == node
+
+    def _is_referenced_by_pod(self, node: str, target: Target, query: Mapping[str, str]) -> bool:
+        """Return whether a request is for an object that one of the node's pods references."""
+        resource, name = target.kind.group_resource, target.name
+        if not name:
+            # Kubelets watch single objects by a field selector.
+            selector = query.get("fieldSelector", "")
+            name = selector.removeprefix("metadata.name=") if "," not in selector else ""
+            if name == selector:
+                return False
+        is_read = target.verb in _READ_VERBS and not target.subresource
+        if (
+            not is_read
+            and (resource, target.verb, target.subresource) not in _REFERENCED_OBJECT_WRITES
+        ):
+            return False
+        reference = (resource, target.namespace, name)
+        return any(
+            reference in referenced_objects(pod)
+            or (resource == "secrets" and reference in self._csi_secrets(pod))
+            for pod in self._pods(node)
+        )
+
+    def _csi_secrets(self, pod: Pod) -> Iterator[tuple[str, str, str]]:
+        """Yield the Secrets that CSI drivers need to mount a pod's PersistentVolumes."""
+        for resource, namespace, name in referenced_objects(pod):
+            if resource != "persistentvolumeclaims":
+                continue
+            entry = self._watch_caches.of(PERSISTENT_VOLUME_CLAIMS).cache.get(
+                PERSISTENT_VOLUME_CLAIMS.key(namespace, name)
+            )
+            if entry is None:
+                continue
+            claim = msgspec.json.decode(entry.row.value)
+            key = PERSISTENT_VOLUMES.key("", claim["spec"].get("volumeName", ""))
+            volume_entry = self._watch_caches.of(PERSISTENT_VOLUMES).cache.get(key)
+            volume = (
+                {"spec": {}}
+                if volume_entry is None
+                else msgspec.json.decode(volume_entry.row.value)
+            )
+            if is_bound_to(volume, claim):
+                source = volume["spec"].get("csi", {})
+                for field in _CSI_SECRET_FIELDS:
+                    if reference := source.get(field):
+                        yield "secrets", reference.get("namespace", ""), reference["name"]
+
+    def _pods(self, node: str) -> Iterator[Pod]:
+        for entry in self._watch_caches.of(PODS).cache.select("node", node):
+            yield msgspec.json.decode(entry.row.value)
+
+
+def _is_allowed_for_all_nodes(target: Target) -> bool:
+    """Return whether every agent may make this request, whatever its node."""
+    resource = target.kind.group_resource
+    if target.verb == "create":
+        return resource in _CREATABLE and not target.subresource
+    if resource in ("events", "events.events.k8s.io"):
+        return target.verb in ("update", "patch")
+    return resource in _READABLE and target.verb in _READ_VERBS and not target.subresource
+
+
+def _allows_volume_request(node: str, target: Target, query: Mapping[str, str]) -> bool:
+    """Allow getting or patching a PersistentVolume, and listing the node's local volumes."""
+    if target.verb in ("list", "watch"):
+        return query.get("labelSelector") == f"{NODE_LABEL}={node}"
+    return target.verb in ("get", "patch") and not target.subresource
+
+
+def _is_own_object(node: str, target: Target) -> bool:
+    """Return whether a request is for the agent's own Node, CSINode or Lease."""
+    if (
+        target.kind.group_resource == "leases.coordination.k8s.io"
+        and target.namespace == _NODE_LEASE_NAMESPACE
+    ):
+        is_own = target.name == node and target.verb in ("get", "update", "patch", "delete")
+        return is_own or target.verb == "create"
+    is_allowed = (target.verb, target.subresource) in _OWN_OBJECT_ACTIONS.get(
+        target.kind.group_resource, ()
+    )
+    return is_allowed and target.name == node

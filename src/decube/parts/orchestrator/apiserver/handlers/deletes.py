@@ -1,0 +1,156 @@
+"""Handles `delete`, `deletecollection` and the subresource `pods/eviction`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.parts.orchestrator.apiserver.handlers.reads import list_query, list_response
+from decube.parts.orchestrator.apiserver.http.options import is_dry_run, validate_delete_options
+from decube.parts.orchestrator.apiserver.http.responses import (
+    ChunkedResponse,
+    Response,
+    json_response,
+    success_status,
+)
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.registry.eviction import evict
+from decube.parts.orchestrator.registry.options import parse_delete_options
+from decube.parts.orchestrator.registry.storage.listing import Listing
+
+if TYPE_CHECKING:
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.apiserver.http.content import RequestBody
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+    from decube.parts.orchestrator.registry.service import Registry
+    from decube.store.protocol import Store
+
+_RETURN_DELETED_OBJECT: Final = frozenset(
+    {
+        "csidrivers.storage.k8s.io",
+        "csinodes.storage.k8s.io",
+        "namespaces",
+        "persistentvolumeclaims",
+        "persistentvolumes",
+        "pods",
+        "podtemplates",
+        "resourcequotas",
+        "serviceaccounts",
+        "services",
+        "storageclasses.storage.k8s.io",
+        "volumeattachments.storage.k8s.io",
+        "volumeattributesclasses.storage.k8s.io",
+    }
+)
+"""Resources whose deletion returns the object instead of a `Status`, as typed clients expect."""
+_CREATED: Final = 201
+
+
+class DeleteHandler:
+    """Deletes single objects and collections."""
+
+    def __init__(self, store: Store, registry: Registry, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._registry = registry
+
+    async def handle(
+        self, target: Target, request: ApiRequest, body: RequestBody, write_options: WriteOptions
+    ) -> Response | ChunkedResponse:
+        """Serve a `delete` or `deletecollection` request. Raises `StatusError`."""
+        options = _delete_options_of(request.query, body)
+        if target.verb == "deletecollection":
+            return await self._delete_collection(target, request, options, write_options)
+        kind = target.kind
+        deleted, is_gone = await self._registry.delete(kind, *target.key, options, write_options)
+        if not is_gone or kind.group_resource in _RETURN_DELETED_OBJECT:
+            return json_response(deleted)
+        details = {
+            "name": target.name,
+            "group": target.kind.group,
+            "kind": target.kind.resource,
+            "uid": deleted["metadata"]["uid"],
+        }
+        details = {name: value for name, value in details.items() if value}
+        return json_response({**success_status(), "details": details})
+
+    async def _delete_collection(
+        self,
+        target: Target,
+        request: ApiRequest,
+        options: DeleteOptions,
+        write_options: WriteOptions,
+    ) -> Response | ChunkedResponse:
+        """Delete the objects that a list with the same query returns, and respond with that list.
+
+        The response reads them again at the old revision: keeping thousands would need too much
+        memory.
+        """
+        kind, query = target.kind, list_query(target, request.query)
+        listing = Listing(self._store, kind, query)
+        while not listing.is_complete:
+            keys = [row.key for row in await listing.next()]
+            if query.selection.is_everything:  # no selector can match an unreadable row
+                keys += listing.unreadable
+                listing.unreadable.clear()
+            for key in keys:
+                try:
+                    await self._registry.delete(kind, *kind.parse_key(key), options, write_options)
+                except StatusError as error:
+                    if error.reason != "NotFound":
+                        raise
+        at_list_revision = msgspec.structs.replace(query, revision=listing.revision)
+        deleted = Listing(self._store, kind, at_list_revision)
+        return await list_response(kind, deleted, request, self._clock.now())
+
+
+class EvictionHandler:
+    """Serves `pods/eviction`, which `kubectl drain` uses."""
+
+    def __init__(self, store: Store, registry: Registry, clock: Clock) -> None:
+        self._store = store
+        self._registry = registry
+        self._clock = clock
+
+    async def handle(
+        self, target: Target, eviction: Object, write_options: WriteOptions
+    ) -> Response:
+        """Evict a pod if its PodDisruptionBudget allows it. Raises `StatusError`."""
+        options = _decode_delete_options(eviction.get("deleteOptions") or {})
+        pod = await self._registry.get(target.kind, *target.key)
+        metadata = {
+            **(eviction.get("metadata") or {}),
+            "namespace": target.namespace,
+            "name": target.name,
+        }
+        await self._registry.admit_subresource(
+            target.kind, {**eviction, "metadata": metadata}, write_options
+        )
+        await evict(self._store, self._registry, self._clock, pod, options)
+        return json_response({**success_status(), "code": _CREATED}, _CREATED)
+
+
+def _delete_options_of(query: Query, body: RequestBody) -> DeleteOptions:
+    """Parse and validate the `DeleteOptions` in the body and query. Raises `StatusError`."""
+    options = _decode_delete_options(body.object())
+    if "gracePeriodSeconds" in query:
+        options.grace_period_seconds = query.integer("gracePeriodSeconds")
+    options.propagation_policy = query.get("propagationPolicy", options.propagation_policy)
+    if "orphanDependents" in query:
+        options.orphan_dependents = query.flag("orphanDependents")
+    validate_delete_options(options)
+    if query.get("dryRun"):
+        options.dry_run.append(query["dryRun"])
+    is_dry_run(options.dry_run)
+    return options
+
+
+def _decode_delete_options(sent: Object) -> DeleteOptions:
+    try:
+        return parse_delete_options(sent)
+    except msgspec.ValidationError as error:
+        raise bad_request(f"the options of the deletion cannot be read: {error}") from error

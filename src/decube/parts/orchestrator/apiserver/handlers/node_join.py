@@ -1,0 +1,116 @@
+"""The endpoints below `/decube/v1/` through which nodes join the cluster.
+
+GET  authority           the CA certificate; public
+POST node-tokens         a new join token; for cluster-admins
+POST node-certificates   a client certificate, for a join token or to renew the node's own
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
+
+from decube.parts.orchestrator.apiserver.http.responses import (
+    Response,
+    json_response,
+    path_not_found,
+)
+from decube.parts.orchestrator.identity.join_tokens import TTL_S_MAX, JoinTokens, bootstrap_user
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.node_users import node_of
+from decube.parts.orchestrator.validation.formats import subdomain
+
+if TYPE_CHECKING:
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.service import Registry
+
+_T = TypeVar("_T")
+JOIN_PATH: Final = "/decube/v1/"
+_CREATED: Final = 201
+
+
+class _TokenRequest(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
+    node: str = ""
+    ttl_seconds: int = 3600
+
+
+class _CertificateRequest(msgspec.Struct, forbid_unknown_fields=True):
+    node: str
+    request: str
+    previous: str = ""
+    """The expired certificate of a node that rejoins. Its key has signed the request."""
+
+
+class NodeJoinHandler:
+    """Issues join tokens and the client certificates of nodes."""
+
+    def __init__(
+        self,
+        access: AccessControl,
+        certificates: NodeCertificateSigner,
+        registry: Registry,
+        listers: Listers,
+        clock: Clock,
+    ) -> None:
+        self._access = access
+        self._certificates = certificates
+        self._clock = clock
+        self._tokens = JoinTokens(registry, listers, clock, certificates.ca_fingerprint)
+
+    async def handle(self, request: ApiRequest) -> Response:
+        """Serve a request below `JOIN_PATH`. Raises `StatusError`."""
+        route = (request.method, request.path.removeprefix(JOIN_PATH))
+        if route == ("GET", "authority"):
+            return Response(200, self._certificates.ca_pem, b"application/x-pem-file")
+        if route == ("POST", "node-tokens"):
+            self._access.authorize_node_credentials(
+                await self._access.authenticate_request(request)
+            )
+            body = _decode(await request.body(), _TokenRequest)
+            if not 1 <= body.ttl_seconds <= TTL_S_MAX:
+                raise bad_request(f"ttlSeconds must be from 1 to {TTL_S_MAX}")
+            if body.node:
+                _validate_node_name(body.node)
+            created = await self._tokens.create(body.node, body.ttl_seconds)
+            request.object_name = bootstrap_user(created["token"]).credential
+            return json_response(created, _CREATED)
+        if route == ("POST", "node-certificates"):
+            return await self._issue_certificate(request)
+        raise path_not_found()
+
+    async def _issue_certificate(self, request: ApiRequest) -> Response:
+        body = _decode(await request.body(), _CertificateRequest)
+        _validate_node_name(body.node)
+        request.object_name = body.node
+        scheme, _, token = request.header(b"authorization").partition(" ")
+        if scheme.lower() == "bearer":
+            is_same = self._certificates.is_same_node(body.node, body.request, body.previous)
+            await self._tokens.verify(token.strip(), body.node, is_rejoining=is_same)
+            request.user = bootstrap_user(token.strip())
+        else:
+            user = await self._access.authenticate_request(request)
+            if node_of(user) != body.node:
+                message = f'"{user.name}" cannot get a certificate of node "{body.node}"'
+                raise StatusError("Forbidden", message)
+            if request.impersonator is not None:
+                # The certificate would outlive the permission to impersonate.
+                self._access.authorize_node_credentials(request.impersonator)
+        certificate = self._certificates.sign(body.node, body.request, self._clock.now())
+        return json_response({"certificate": certificate}, _CREATED)
+
+
+def _decode(content: bytes, body_type: type[_T]) -> _T:
+    try:
+        return msgspec.json.decode(content, type=body_type)
+    except msgspec.MsgspecError as error:
+        raise bad_request(f"the body of the request cannot be read: {error}") from error
+
+
+def _validate_node_name(name: str) -> None:
+    if problem := subdomain(name):
+        raise bad_request(f'"{name}" is not the name of a node: {problem}')

@@ -1,0 +1,384 @@
+"""Handles `get`, `list` and `watch`. Large lists are sent in chunks while they are read."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from decube.kit.offload import offload
+from decube.parts.orchestrator.apiserver.http.content import negotiate_representation
+from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
+from decube.parts.orchestrator.apiserver.http.options import validate_list_options
+from decube.parts.orchestrator.apiserver.http.responses import (
+    ChunkedResponse,
+    Response,
+    error_event,
+    json_response,
+    with_warnings,
+)
+from decube.parts.orchestrator.apiserver.tables.convertor import (
+    partial_object_metadata,
+    rows_to_table,
+)
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.registry.cache.node_listing import open_listing
+from decube.parts.orchestrator.registry.storage.listing import ListQuery
+from decube.parts.orchestrator.registry.storage.rows import decode, read_row, response_json
+from decube.parts.orchestrator.registry.storage.selection import parse_predicate
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
+from decube.parts.orchestrator.registry.storage.versioned_store import rows_in_version, store_for
+from decube.parts.orchestrator.registry.weights import weight_of
+from decube.store.types import LATEST, KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+    from datetime import datetime
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.apiserver.http.limits import InFlightLimits
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.cache.watch_cache import WatchEvent
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.registry.storage.listing import Listing
+    from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
+    from decube.store.protocol import Store
+    from decube.store.types import KeyValue
+
+_BOOKMARK_INTERVAL_S: Final = 60.0
+_DEFAULT_WATCH_TIMEOUT_S: Final = 1800
+_CHUNK_BYTES: Final = 256 * 1024
+_UNREADABLE_WARNINGS_MAX: Final = 20
+
+
+class ReadHandler:
+    """Serves gets, lists and watches of stored objects."""
+
+    def __init__(
+        self,
+        store: Store,
+        watch_caches: WatchCaches,
+        listers: Listers,
+        clock: Clock,
+        limits: InFlightLimits,
+    ) -> None:
+        self._store = store
+        self.listers = listers
+        self._watch_caches = watch_caches
+        self._clock = clock
+        self._lists = InFlightLimiter("lists", limits.lists, limits.lists_per_user)
+        self._watches = InFlightLimiter("watches", limits.watches, limits.watches_per_user)
+
+    async def get(self, target: Target, query: Query, accept: str) -> Response:
+        """Return one object in the negotiated representation. Raises `StatusError`."""
+        kind, representation = target.kind, negotiate_representation(accept)
+        row = await read_row(self._store_of(target), kind, *target.key)
+        # The defaults of a custom kind are applied at each read.
+        weight = 0 if kind.custom is None else await weight_of(kind, row.value)
+        if representation == "object":
+            return Response(
+                200, await offload(weight, response_json, kind, row.value, row.mod_revision)
+            )
+        item = await offload(weight, decode, kind, row.value, row.mod_revision)
+        if representation == "PartialObjectMetadata":
+            return json_response(partial_object_metadata(item))
+        version = {"resourceVersion": item["metadata"]["resourceVersion"]}
+        return json_response(self.table(target, query, [row], version))
+
+    def _store_of(self, target: Target) -> Store:
+        return store_for(self._store, target.kind, self.listers.converter)
+
+    def table(
+        self, target: Target, query: Query, rows: list[KeyValue], metadata: dict[str, Any]
+    ) -> dict[str, Any]:
+        """Return stored rows as a `Table` with the given list metadata."""
+        include = query.get("includeObject", "")
+        table = rows_to_table(target.kind, rows, include, self._clock.now())
+        return {**table, "metadata": metadata}
+
+    async def list(self, target: Target, request: ApiRequest) -> Response | ChunkedResponse:
+        """Return a list of objects. Raises `StatusError`."""
+        validate_list_options(request.query, is_watch=False)
+        request.cleanup.enter_context(self._lists.running(request.user_name))
+        if revision := request.query.integer("resourceVersion"):
+            await self._reject_future_revision(revision)
+        query = list_query(target, request.query)
+        listing = open_listing(self._store_of(target), self._watch_caches.of(target.kind), query)
+        return await list_response(target.kind, listing, request, self._clock.now())
+
+    async def _reject_future_revision(self, revision: int) -> None:
+        """Raise `StatusError` for a revision beyond the store's, so that the client relists."""
+        current = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
+        if revision > current.revision:
+            message = "Too large resource version"
+            raise StatusError(
+                "Timeout",
+                f"Timeout: {message}: {revision}, current: {current.revision}",
+                causes=[{"reason": "ResourceVersionTooLarge", "message": message}],
+                retryAfterSeconds=1,
+            )
+
+    async def watch(self, target: Target, request: ApiRequest) -> ChunkedResponse:
+        """Start a watch, and return its stream of events. Raises `StatusError`.
+
+        As in Kubernetes, an expired `resourceVersion` yields an `ERROR` event, not an HTTP error.
+        """
+        validate_list_options(request.query, is_watch=True)
+        request.cleanup.enter_context(self._watches.running(request.user_name))
+        query = request.query
+        deadline_s = self._clock.monotonic_s() + (
+            query.integer("timeoutSeconds") or _DEFAULT_WATCH_TIMEOUT_S
+        )
+        watch_cache, encoder = (
+            self._watch_caches.of(target.kind),
+            _WatchEncoder(self, target, request),
+        )
+        revision = 0 if query.flag("sendInitialEvents") else query.integer("resourceVersion")
+        initial: AsyncGenerator[bytes] | None = None
+        if not revision:
+            listing = open_listing(
+                self._store_of(target), watch_cache, list_query(target, query, limit=0)
+            )
+            rows = await listing.next()
+            revision = listing.revision
+            sends_initial = query.flag("sendInitialEvents") or "sendInitialEvents" not in query
+            initial = encoder.initial_events(listing, rows) if sends_initial else None
+        try:
+            subscription = await watch_cache.subscribe(
+                target.namespace, encoder.selection, revision
+            )
+        except StatusError as error:
+            return ChunkedResponse(_single_chunk(error_event(error)), is_endless=True)
+        request.cleanup.callback(
+            watch_cache.unsubscribe, target.namespace, encoder.selection, subscription
+        )
+
+        async def events() -> AsyncGenerator[bytes]:
+            if initial is not None:
+                async for chunk in initial:
+                    yield chunk
+                    del chunk
+            while (left_s := deadline_s - self._clock.monotonic_s()) > 0 and not encoder.has_failed:
+                pending = await subscription.next(min(left_s, _BOOKMARK_INTERVAL_S))
+                if subscription.is_expired:
+                    reason = "the changes were not read in time: list again"
+                    yield error_event(StatusError("Expired", reason))
+                    return
+                if not pending and query.flag("allowWatchBookmarks"):
+                    yield encoder.bookmark(watch_cache.revision)
+                while pending and not encoder.has_failed:
+                    yield await encoder.encode_next(pending)
+
+        return ChunkedResponse(events(), is_endless=True)
+
+
+class _WatchEncoder:
+    """Encodes watch events as JSON lines, in the negotiated representation."""
+
+    def __init__(self, reads: ReadHandler, target: Target, request: ApiRequest) -> None:
+        self._reads = reads
+        self._target = target
+        self._query = request.query
+        self._representation = negotiate_representation(request.header(b"accept"))
+        self._sends_columns = True
+        self.selection = _predicate_of(target, request.query)
+        custom = target.kind.custom
+        self._is_converted = custom is not None and custom.conversion is not None
+        self.has_failed = False
+        """Whether the watch has to end, because an object cannot be converted."""
+
+    async def initial_events(self, listing: Listing, rows: list[KeyValue]) -> AsyncGenerator[bytes]:
+        """Yield an `ADDED` event per existing object, in chunks. `rows` is the first page."""
+        yield b"".join([self._encode_row("ADDED", row) for row in rows])
+        while not listing.is_complete:
+            rows = await listing.next()
+            yield b"".join([self._encode_row("ADDED", row) for row in rows])
+        if self._query.flag("sendInitialEvents"):
+            yield self.bookmark(listing.revision, is_initial_end=True)
+
+    async def encode_next(self, pending: list[WatchEvent]) -> bytes:
+        """Pop and encode up to one chunk of events, so that an idle watch holds on to none."""
+        if self._is_converted:
+            try:
+                return await self._encode_converted(pending.pop(0))
+            except StatusError as error:
+                self.has_failed = True
+                return error_event(error)
+        lines: list[bytes] = []
+        count = size = 0
+        while count < len(pending) and size < _CHUNK_BYTES:
+            lines.append(self._encode_event(pending[count]))
+            size += len(lines[-1])
+            count += 1
+        del pending[:count]
+        return b"".join(lines)
+
+    def _encode_event(self, event: WatchEvent) -> bytes:
+        event_type = event.type_for(self.selection)
+        if not event_type:
+            return b""
+        if self._representation == "object":
+            return event.encode(event_type)
+        entry = event.before if event.after is None else event.after
+        return b"" if entry is None else self._encode_row(event_type, entry.row)
+
+    async def _encode_converted(self, event: WatchEvent) -> bytes:
+        """Encode an event after conversion to the requested version. Raises `StatusError`."""
+        event_type = event.type_for(self.selection)
+        entry = event.before if event.after is None else event.after
+        if not event_type or entry is None:
+            return b""
+        row = msgspec.structs.replace(entry.row, mod_revision=event.revision)
+        converter = self._reads.listers.converter
+        (row,) = await rows_in_version(self._target.kind, [row], converter)
+        return self._encode_row(event_type, row)
+
+    def _encode_row(self, event_type: str, row: KeyValue) -> bytes:
+        kind = self._target.kind
+        if self._representation == "object":
+            item: Any = msgspec.Raw(response_json(kind, row.value, row.mod_revision))
+        elif self._representation == "PartialObjectMetadata":
+            item = partial_object_metadata(decode(kind, row.value, row.mod_revision))
+        else:
+            metadata = {"resourceVersion": str(row.mod_revision)}
+            item = self._reads.table(self._target, self._query, [row], metadata)
+            if not self._sends_columns:
+                item["columnDefinitions"] = None
+            self._sends_columns = False
+        return msgspec.json.encode({"type": event_type, "object": item}) + b"\n"
+
+    def bookmark(self, revision: int, *, is_initial_end: bool = False) -> bytes:
+        metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
+        if is_initial_end:
+            metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
+        kind = self._target.kind
+        item: Any = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
+        if self._representation == "PartialObjectMetadata":
+            item = partial_object_metadata(item)
+        elif self._representation == "Table":
+            # Typed clients drop the annotations of a Table, so an empty row repeats them.
+            rows = (
+                [{"cells": [], "object": partial_object_metadata(item)}] if is_initial_end else []
+            )
+            item = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
+            item |= {"columnDefinitions": None, "rows": rows}
+        return msgspec.json.encode({"type": "BOOKMARK", "object": item}) + b"\n"
+
+
+async def _single_chunk(line: bytes) -> AsyncGenerator[bytes]:
+    yield line
+
+
+def _predicate_of(target: Target, query: Query) -> SelectionPredicate:
+    fields = query.get("fieldSelector", "")
+    if target.name:
+        fields = f"metadata.name={target.name}" + (f",{fields}" if fields else "")
+    return parse_predicate(target.kind, query.get("labelSelector", ""), fields)
+
+
+def list_query(target: Target, query: Query, limit: int | None = None) -> ListQuery:
+    """Parse the selectors, paging and revision of a list request. Raises `StatusError`."""
+    revision = LATEST
+    if query.get("resourceVersionMatch") == "Exact":
+        revision = query.integer("resourceVersion")  # type: ignore[assignment]
+    return ListQuery(
+        namespace=target.namespace,
+        selection=_predicate_of(target, query),
+        limit=query.integer("limit") if limit is None else limit,
+        token=query.get("continue", ""),
+        revision=revision,
+    )
+
+
+async def list_response(
+    kind: ResourceKind, listing: Listing, request: ApiRequest, now: datetime
+) -> Response | ChunkedResponse:
+    """Return a list in the negotiated representation, chunked if large. Raises `StatusError`."""
+    encoder = _ListEncoder(kind, request, now)
+    rows = await listing.next()
+    head, items = encoder.head(), await encoder.items(rows)
+    warnings = _unreadable_warnings(kind, listing.unreadable_in_scope())
+    if not listing.is_complete:
+        return ChunkedResponse(_list_chunks(listing, encoder, head, items), warnings=warnings)
+    head["metadata"] = _list_metadata(listing)
+    body = b'%b,"%b":[%b]}' % (_encode_unclosed(head), encoder.items_field, items)
+    return with_warnings(Response(200, body), warnings)
+
+
+def _unreadable_warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
+    """Return warnings that name the unreadable objects that a list leaves out."""
+    keys = sorted(unreadable)[:_UNREADABLE_WARNINGS_MAX]
+    warnings = [unreadable_message(kind, key, unreadable[key]) for key in keys]
+    if more := len(unreadable) - len(keys):
+        warnings.append(f"{more} more {kind.group_resource} are unreadable")
+    return warnings
+
+
+async def _list_chunks(
+    listing: Listing, encoder: _ListEncoder, head: dict[str, Any], items: bytes
+) -> AsyncGenerator[bytes]:
+    """Yield a list in chunks. `metadata` comes last, since `continue` is only known at the end."""
+    yield b'%b,"%b":[%b' % (_encode_unclosed(head), encoder.items_field, items)
+    while not listing.is_complete:
+        if items := await encoder.items(await listing.next()):
+            yield b"," + items
+    yield b'],"metadata":%b}' % msgspec.json.encode(_list_metadata(listing))
+
+
+class _ListEncoder:
+    """Encodes a list as full objects, `Table` rows or `PartialObjectMetadata`."""
+
+    def __init__(self, kind: ResourceKind, request: ApiRequest, now: datetime) -> None:
+        self._kind = kind
+        self._representation = negotiate_representation(request.header(b"accept"))
+        self._include = request.query.get("includeObject", "")
+        self._now = now
+        self.items_field = b"rows" if self._representation == "Table" else b"items"
+
+    def head(self) -> dict[str, Any]:
+        """Return the top-level fields of the list, other than its items and `metadata`."""
+        if self._representation == "Table":
+            table = rows_to_table(self._kind, (), self._include, self._now)
+            return {
+                name: value for name, value in table.items() if name not in ("metadata", "rows")
+            }
+        if self._representation == "PartialObjectMetadata":
+            return {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
+        return {"kind": self._kind.list_kind, "apiVersion": self._kind.api_version}
+
+    async def items(self, rows: list[KeyValue]) -> bytes:
+        """Return the rows as comma-separated JSON items."""
+        weight = 0
+        if self._kind.custom is not None and rows:
+            # The defaults of a custom kind are applied at each read.
+            weight = await weight_of(self._kind, max((row.value for row in rows), key=len))
+        return await offload(weight, self._encode, rows)
+
+    def _encode(self, rows: list[KeyValue]) -> bytes:
+        kind = self._kind
+        if self._representation == "Table":
+            table = rows_to_table(kind, rows, self._include, self._now)
+            return msgspec.json.encode(table["rows"])[1:-1]
+        if self._representation == "PartialObjectMetadata":
+            items = [
+                partial_object_metadata(decode(kind, row.value, row.mod_revision)) for row in rows
+            ]
+            return msgspec.json.encode(items)[1:-1]
+        return b",".join([response_json(kind, row.value, row.mod_revision) for row in rows])
+
+
+def _encode_unclosed(head: dict[str, Any]) -> bytes:
+    """Encode an object as JSON without its closing brace."""
+    return msgspec.json.encode(head)[:-1]
+
+
+def _list_metadata(listing: Listing) -> dict[str, Any]:
+    metadata: dict[str, Any] = {"resourceVersion": str(listing.revision)}
+    if listing.token:
+        metadata["continue"] = listing.token
+        if listing.remaining:
+            metadata["remainingItemCount"] = listing.remaining
+    return metadata

@@ -1,0 +1,191 @@
+"""Serves `metrics.k8s.io`, like metrics-server, and receives the usage reports of nodes.
+
+Names and labels come from the watch caches, so deleted nodes and pods are never listed.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.apiserver.http.content import decode_body, negotiate_representation
+from decube.parts.orchestrator.apiserver.http.responses import (
+    Response,
+    json_response,
+    success_status,
+)
+from decube.parts.orchestrator.apiserver.tables.columns import NAME, Column, field_cell
+from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata
+from decube.parts.orchestrator.model.errors import StatusError, not_found
+from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
+from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
+from decube.parts.orchestrator.registry.storage.selection import parse_predicate
+from decube.parts.orchestrator.usage.kinds import USAGE_GROUPS
+from decube.parts.orchestrator.usage.reports import UsageReports, parse_reports
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from decube.kit.clock import Clock
+    from decube.objects.cache_entries import Entry
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
+    from decube.parts.orchestrator.apiserver.tables.columns import Cell
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.usage.reports import ContainerUsage, NodeUsage, UsageCache
+
+_CREATED: Final = 201
+_NANO: Final = 10**9
+_MI: Final = 2**20
+_DECODER: Final = msgspec.json.Decoder(UsageReports)
+
+
+def is_metrics_request(target: Target) -> bool:
+    """Return whether a request is for resource metrics, or submits a node's usage report."""
+    return target.kind.group in USAGE_GROUPS
+
+
+class ResourceMetricsHandler:
+    """Serves the CPU and memory usage of nodes and pods."""
+
+    def __init__(self, usage: UsageCache, watch_caches: WatchCaches, clock: Clock) -> None:
+        self._usage = usage
+        self._watch_caches = watch_caches
+        self._clock = clock
+
+    async def handle(self, target: Target, request: ApiRequest) -> Response:
+        """Get or list metrics, or store a report. Raises `StatusError` or `DecubeError`."""
+        if target.verb == "create":
+            reports = await _decode_reports(await request.body(), request.header(b"content-type"))
+            _reject_foreign_reports(reports, request.user_name)
+            self._usage.receive(reports)
+            return json_response(success_status(), _CREATED)
+        representation = negotiate_representation(request.header(b"accept"))
+        items = await self._select(target, request.query)
+        if representation == "Table":
+            return json_response(_table(items, self._clock.now(), request.query))
+        head = {"kind": target.kind.list_kind, "apiVersion": target.kind.api_version}
+        if representation == "PartialObjectMetadata":
+            items = [partial_object_metadata(item) for item in items]
+            head = {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
+        if target.name:
+            return json_response(items[0])
+        return json_response({**head, "metadata": {}, "items": items})
+
+    async def _select(self, target: Target, query: Query) -> list[Object]:
+        """Return the metrics of the selected nodes or pods. Raises `StatusError`."""
+        kind = PODS if target.kind.is_namespaced else NODES
+        cache = self._watch_caches.of(kind).cache
+        await cache.wait_until_loaded()
+        if target.name:
+            entry = cache.get(kind.key(*target.key))
+            item = None if entry is None else self._metrics_of(target, entry)
+            if item is None:
+                raise not_found(target.kind, target.name)
+            return [item]
+        selection = parse_predicate(
+            kind, query.get("labelSelector", ""), query.get("fieldSelector", "")
+        )
+        namespace = target.namespace
+        entries = cache.select("namespace", namespace) if namespace else cache.entries()
+        items = [
+            self._metrics_of(target, entry)
+            for entry in sorted(entries, key=lambda entry: entry.row.key)
+            if selection.matches(entry.row, entry.view)
+        ]
+        return [item for item in items if item is not None]
+
+    def _metrics_of(self, target: Target, entry: Entry[ObjectView]) -> Object | None:
+        """Return the `NodeMetrics` or `PodMetrics` of an object, None without a recent report."""
+        if target.kind.is_namespaced:
+            key = PODS.parse_key(entry.row.key)
+            sample = self._usage.of_pod(entry.view.spec.node_name, *key)
+        else:
+            key = NODES.parse_key(entry.row.key)
+            sample = self._usage.of_node(key[1])
+        if sample is None:
+            return None
+        namespace, name = key
+        metadata: Object = {"name": name, "creationTimestamp": rfc3339(self._clock.now())}
+        if namespace:
+            metadata["namespace"] = namespace
+        if entry.view.labels:
+            metadata["labels"] = entry.view.labels
+        containers = [
+            {"name": used.name, "usage": _format_usage(used)} for used in sample.consumers
+        ]
+        return {
+            "kind": target.kind.kind,
+            "apiVersion": target.kind.api_version,
+            "metadata": metadata,
+            "timestamp": rfc3339(sample.time),
+            "window": f"{sample.window_s:g}s",
+            **({"containers": containers} if namespace else {"usage": containers[0]["usage"]}),
+        }
+
+
+async def _decode_reports(content: bytes, media_type: str) -> UsageReports:
+    """Decode the usage reports in a body. Raises `StatusError` or `Invalid`.
+
+    Reports are large, so JSON is decoded straight into the structs, without an intermediate dict.
+    """
+    if media_type.startswith("application/json"):
+        with suppress(msgspec.DecodeError, UnicodeDecodeError):  # the slow path has better errors
+            return _DECODER.decode(content)
+    return parse_reports((await decode_body(content, media_type)).object())
+
+
+def _format_usage(used: ContainerUsage | NodeUsage) -> dict[str, str]:
+    memory = Quantity(used.memory_bytes * _NANO, "binary")
+    return {"cpu": str(Quantity(used.cpu_nano_cores)), "memory": str(memory)}
+
+
+def _total_cell(resource: str) -> Cell:
+    """Return the table cell that sums one resource over containers, such as `250m` or `64Mi`."""
+
+    def read(item: Object, _: datetime) -> str:
+        containers = item.get("containers", [item])
+        used = [parse_quantity(container["usage"][resource]) for container in containers]
+        total = Quantity(sum(quantity.nano for quantity in used))
+        return f"{total.milli}m" if resource == "cpu" else f"{total.value // _MI}Mi"
+
+    return read
+
+
+_COLUMNS: Final = (
+    NAME,
+    Column("cpu", _total_cell("cpu"), format="quantity"),
+    Column("memory", _total_cell("memory"), format="quantity"),
+    Column("Window", field_cell("window"), format="duration"),
+)
+
+
+def _table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
+    is_complete = query.get("includeObject") == "Object"
+    rows = [
+        {
+            "cells": [column.cell(item, now) for column in _COLUMNS],
+            "object": item if is_complete else partial_object_metadata(item),
+        }
+        for item in items
+    ]
+    return {
+        "kind": "Table",
+        "apiVersion": "meta.k8s.io/v1",
+        "metadata": {},
+        "columnDefinitions": [column.definition() for column in _COLUMNS],
+        "rows": rows,
+    }
+
+
+def _reject_foreign_reports(reports: UsageReports, user: str) -> None:
+    """Raise `StatusError` if an agent reports the usage of another node."""
+    node = user.removeprefix(NODE_USER_PREFIX)
+    if node != user and any(report.name != node for report in reports.nodes):
+        raise StatusError("Forbidden", f'node "{node}" can only report about itself')

@@ -1,0 +1,163 @@
+"""Handles TokenReviews, SelfSubjectReviews and access reviews. None of them is stored."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import msgspec
+
+from decube.access.guard import Presented
+from decube.access.permissions import Attributes, Permission
+from decube.access.users import AUTHENTICATED, User
+from decube.kit.errors import DecubeError, Denied, Unauthenticated
+from decube.kit.offload import offload
+from decube.parts.orchestrator.identity.account_tokens import TokenIdentity
+from decube.parts.orchestrator.identity.token_key import ISSUER
+from decube.parts.orchestrator.model.errors import bad_request, invalid
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.registry.decoding import decode_request_object
+from decube.parts.orchestrator.registry.weights import weight_of
+
+if TYPE_CHECKING:
+    from decube.access.always_on import AlwaysOn
+    from decube.access.permissions import Verb
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.options import WriteOptions
+
+_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
+_GROUPS_MAX: Final = 10_000
+
+
+def is_review(target: Target) -> bool:
+    """Return whether a request is for the authentication or authorization API group."""
+    return target.kind.group in _GROUPS
+
+
+class ReviewHandler:
+    """Evaluates reviews with the API's own authentication and authorization."""
+
+    def __init__(self, guard: AlwaysOn, accounts: ServiceAccountAuthenticator) -> None:
+        self._guard = guard
+        self._accounts = accounts
+
+    async def handle(
+        self, target: Target, user: User, sent: Object, options: WriteOptions
+    ) -> Object:
+        """Return a review with its `status` filled in. Raises `StatusError`."""
+        review = await offload(
+            await weight_of(target.kind, sent), decode_request_object, target.kind, sent, options
+        )
+        if len(review.get("spec", {}).get("groups", ())) > _GROUPS_MAX:
+            raise bad_request(f"a review can have at most {_GROUPS_MAX} groups")
+        match target.kind.kind:
+            case "SelfSubjectReview":
+                status: Any = {"userInfo": _user_info(user)}
+            case "TokenReview":
+                status = await self._review_token(review["spec"])
+            case "SelfSubjectRulesReview":
+                status = self._review_rules(user, review["spec"].get("namespace", ""))
+            case "SelfSubjectAccessReview":
+                status = self._review_access(target, user, review["spec"])
+            case "LocalSubjectAccessReview":
+                _validate_local_review(target, review["spec"])
+                status = self._review_access(target, _subject(target, review), review["spec"])
+            case _:
+                status = self._review_access(target, _subject(target, review), review["spec"])
+        return {**review, "status": status}
+
+    async def _review_token(self, spec: dict[str, Any]) -> dict[str, Any]:
+        """Return the status of a TokenReview: the token's user, if an audience matches."""
+        token = spec.get("token", "")
+        if not token:
+            raise bad_request("token is required for TokenReview in authentication")
+        audiences = tuple(spec.get("audiences") or (ISSUER,))
+        try:
+            identified = await self._accounts.identify(token, audiences)
+            if identified is None:
+                if ISSUER not in audiences:
+                    return {"user": {}}
+                result = self._guard.authenticate(Presented(f"Bearer {token}", None, ""))
+                user = result if isinstance(result, User) else await result
+                identified = TokenIdentity(user, (ISSUER,))
+        except DecubeError as error:
+            return {"user": {}, "error": error.message}
+        user_info = _user_info(identified.user)
+        return {"authenticated": True, "user": user_info, "audiences": identified.audiences}
+
+    def _review_rules(self, user: User, namespace: str) -> dict[str, Any]:
+        """Return the status of a SelfSubjectRulesReview: the user's rules in a namespace."""
+        if not namespace:
+            raise bad_request("no namespace on request")
+        rules = self._guard.rules_of(user, namespace)
+        return {
+            "resourceRules": [msgspec.to_builtins(rule) for rule in rules if rule.resources],
+            "nonResourceRules": [
+                msgspec.to_builtins(rule) for rule in rules if rule.non_resource_urls
+            ],
+            "incomplete": False,
+        }
+
+    def _review_access(self, target: Target, user: User, spec: dict[str, Any]) -> dict[str, Any]:
+        """Return the status of an access review: whether the user is allowed, or why not."""
+        try:
+            self._guard.check(user, _requested_attributes(target, spec))
+        except (Denied, Unauthenticated) as error:
+            return {"allowed": False, "reason": error.message}
+        return {"allowed": True}
+
+
+def _requested_attributes(target: Target, spec: dict[str, Any]) -> Attributes:
+    if path := spec.get("nonResourceAttributes"):
+        return Attributes(Permission(path.get("verb", ""), ""), path=path.get("path", ""))
+    attributes = spec.get("resourceAttributes")
+    if attributes is None:
+        errors = FieldErrors()
+        errors.invalid(
+            "spec.resourceAttributes",
+            None,
+            "exactly one of nonResourceAttributes or resourceAttributes must be specified",
+        )
+        raise invalid(target.kind, "", errors)
+    suffix = f"/{attributes['subresource']}" if attributes.get("subresource") else ""
+    permission = Permission(
+        cast("Verb", attributes.get("verb", "*")),
+        f"{attributes.get('resource', '*')}{suffix}",
+        attributes.get("group", ""),
+    )
+    return Attributes(permission, attributes.get("namespace", ""), attributes.get("name", ""))
+
+
+def _validate_local_review(target: Target, spec: dict[str, Any]) -> None:
+    """Validate that a LocalSubjectAccessReview stays in its namespace. Raises `StatusError`."""
+    errors, attributes = FieldErrors(), spec.get("resourceAttributes")
+    if attributes is not None and attributes.get("namespace", "") != target.namespace:
+        field = "spec.resourceAttributes.namespace"
+        errors.invalid(field, attributes.get("namespace", ""), "must match metadata.namespace")
+    if path := spec.get("nonResourceAttributes"):
+        errors.invalid("spec.nonResourceAttributes", path, "disallowed on this kind of request")
+    if errors:
+        raise invalid(target.kind, "", errors)
+
+
+def _subject(target: Target, review: Object) -> User:
+    """Return the user that a SubjectAccessReview asks about. Raises `StatusError`."""
+    spec = review["spec"]
+    if not spec.get("user") and not spec.get("groups"):
+        errors = FieldErrors()
+        errors.invalid("spec.user", "", "at least one of user or group must be specified")
+        raise invalid(target.kind, "", errors)
+    groups = tuple(spec.get("groups", ()))
+    return User(name=spec.get("user", ""), groups=groups, uid=spec.get("uid", ""), method="token")
+
+
+def _user_info(user: User) -> dict[str, Any]:
+    groups = user.groups if AUTHENTICATED in user.groups else (*user.groups, AUTHENTICATED)
+    info = {
+        "username": user.name,
+        "uid": user.uid,
+        "groups": msgspec.to_builtins(groups),
+        "extra": dict(user.extra),
+    }
+    return {name: value for name, value in info.items() if value}

@@ -1,0 +1,109 @@
+"""Handles the `scale` subresource, which has the same form for all scalable kinds."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.parts.orchestrator.apiserver.http.content import (
+    APPLY_PATCH,
+    decode_body,
+    negotiate_representation,
+    patch_weight,
+)
+from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
+from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, field_cell
+from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata, table_of
+from decube.parts.orchestrator.model.errors import bad_request, invalid
+from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
+from decube.parts.orchestrator.registry.apply import apply
+from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
+from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
+from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
+
+if TYPE_CHECKING:
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.service import Registry
+
+_COLUMNS: Final = (
+    NAME,
+    Column("Desired", field_cell("spec.replicas", 0), "integer"),
+    Column("Available", field_cell("status.replicas", 0), "integer"),
+    AGE,
+)
+_JSON_PATCH: Final = "application/json-patch+json"
+
+
+class ScaleHandler:
+    """Reads and updates the replica count of an object as a `Scale`."""
+
+    def __init__(self, registry: Registry, clock: Clock) -> None:
+        self._registry = registry
+        self._clock = clock
+
+    async def get(self, target: Target, accept: str) -> Response:
+        """Return the `Scale` of an object, or a table of it. Raises `StatusError`."""
+        obj = await self._registry.get(target.kind, *target.key)
+        scale = scale_of(obj, target.kind.custom)
+        if negotiate_representation(accept) != "Table":
+            return json_response(scale)
+        cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
+        return json_response(
+            table_of(_COLUMNS, [{"cells": cells, "object": partial_object_metadata(scale)}])
+        )
+
+    async def update(
+        self, target: Target, content: bytes, content_type: str, options: WriteOptions
+    ) -> Response:
+        """Update or patch the `Scale` of an object. Raises `StatusError`."""
+        body = await decode_body(content, content_type)
+        sent, options.patch_weight = body.value, patch_weight(body)
+        if content_type.startswith(APPLY_PATCH):
+            return await self._apply(target, sent, options)
+
+        custom = target.kind.custom
+
+        def change(obj: Object) -> Object:
+            old_scale = scale_of(obj, custom)
+            if target.verb == "update":
+                new_scale = sent
+            elif content_type.startswith(_JSON_PATCH):
+                new_scale = apply_json_patch(old_scale, sent)
+            else:
+                new_scale = apply_merge_patch(old_scale, sent)
+            version = new_scale.get("metadata", {}).get("resourceVersion", "")
+            metadata = {**obj["metadata"], "resourceVersion": version}
+            return with_replicas(
+                {**obj, "metadata": metadata}, _replicas(target, new_scale), custom
+            )
+
+        obj = await self._registry.update(target.kind, target.key, change, options)
+        return json_response(scale_of(obj, custom))
+
+    async def _apply(self, target: Target, sent: Any, options: WriteOptions) -> Response:  # noqa: ANN401
+        """Server-side apply a `Scale`, by applying its replica count to the parent object."""
+        replicas, kind = _replicas(target, sent), target.kind
+        if (sent.get("apiVersion"), sent.get("kind")) != ("autoscaling/v1", "Scale"):
+            message = f"invalid object type: {sent.get('apiVersion')}, Kind={sent.get('kind')}"
+            raise bad_request(message)
+        names = {"namespace": target.namespace, "name": target.name}
+        metadata = {**(sent.get("metadata") or {}), **names}
+        config = {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata}
+        if "replicas" in sent.get("spec", {}):
+            config = with_replicas({**config, "spec": {}}, replicas, kind.custom)
+        obj, _ = await apply(self._registry, kind, target.key, config, options)
+        return json_response(scale_of(obj, kind.custom))
+
+
+def _replicas(target: Target, scale: Any) -> int:  # noqa: ANN401 - what a client sent
+    spec = scale.get("spec", {}) if isinstance(scale, dict) else None
+    replicas = spec.get("replicas", 0) if isinstance(spec, dict) else None
+    if type(replicas) is not int:
+        raise bad_request("spec.replicas of a scale is a number")
+    if replicas < 0:
+        errors = FieldErrors()
+        errors.invalid("spec.replicas", replicas, NOT_NEGATIVE)
+        raise invalid(target.kind, target.name, errors)
+    return replicas

@@ -1,0 +1,194 @@
+"""The subresource `serviceaccounts/token`, which `kubectl create token` and agents use."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.kit.offload import offload
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.identity.account_tokens import BINDABLE_KINDS, account_user_name
+from decube.parts.orchestrator.identity.token_key import ISSUER
+from decube.parts.orchestrator.model.errors import (
+    bad_request,
+    conflict,
+    forbidden,
+    invalid,
+    not_found,
+)
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.node_users import node_of
+from decube.parts.orchestrator.registry.decoding import decode_request_object
+from decube.parts.orchestrator.registry.weights import weight_of
+
+if TYPE_CHECKING:
+    from decube.kit.clock import Clock
+    from decube.kit.ids import Ids
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.identity.token_key import TokenKey
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.options import WriteOptions
+
+_TOKEN_REQUESTS: Final = ResourceKind(
+    group="authentication.k8s.io",
+    version="v1",
+    resource="tokenrequests",
+    kind="TokenRequest",
+    is_namespaced=True,
+    verbs=("create",),
+)
+_DEFAULT_EXPIRATION_S: Final = 3600
+_EXPIRATION_S_MIN: Final = 600
+_EXPIRATION_S_MAX: Final = 1 << 32
+_PROJECTED_EXPIRATION_S: Final = 3607
+"""Requested by a pod's default token volume, and extended for programs that read it only once."""
+_EXTENDED_EXPIRATION_S: Final = 365 * 24 * 3600
+
+
+class TokenRequestHandler:
+    """Issues service account tokens."""
+
+    def __init__(self, key: TokenKey, listers: Listers, clock: Clock, ids: Ids) -> None:
+        self._key = key
+        self._listers = listers
+        self._clock = clock
+        self._ids = ids
+
+    async def handle(self, target: Target, sent: Object, options: WriteOptions) -> Object:
+        """Return the TokenRequest with a new token in its status. Raises `StatusError`."""
+        request = await offload(
+            await weight_of(_TOKEN_REQUESTS, sent),
+            decode_request_object,
+            _TOKEN_REQUESTS,
+            sent,
+            options,
+        )
+        account = await self._listers.get(target.kind, *target.key)
+        if account is None:
+            raise not_found(target.kind, target.name)
+        now = self._clock.now()
+        metadata, spec = _metadata(request["metadata"], account), request["spec"]
+        spec["audiences"] = spec.get("audiences") or [ISSUER]
+        if spec.get("expirationSeconds") is None:
+            spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
+        duration_s = spec["expirationSeconds"]
+        _validate_token_request(request)
+        bound = await self._bound_object_claims(target, spec.get("boundObjectRef") or {})
+        _restrict_node(target, options, bound)
+        issued_s = int(now.timestamp())
+        claims: dict[str, Any] = {
+            "namespace": target.namespace,
+            "serviceaccount": _name_and_uid(account),
+        }
+        claims |= bound
+        lifetime_s = duration_s
+        if (
+            "pod" in bound
+            and duration_s == _PROJECTED_EXPIRATION_S
+            and spec["audiences"] == [ISSUER]
+        ):
+            claims["warnafter"], lifetime_s = issued_s + duration_s, _EXTENDED_EXPIRATION_S
+        token = self._key.sign(
+            {
+                "aud": spec["audiences"],
+                "exp": issued_s + lifetime_s,
+                "iat": issued_s,
+                "iss": ISSUER,
+                "jti": self._ids.uid(),
+                "kubernetes.io": claims,
+                "nbf": issued_s,
+                "sub": account_user_name(*target.key),
+            }
+        )
+        expiration = rfc3339(now + timedelta(seconds=duration_s))
+        return {
+            **request,
+            "metadata": {**metadata, "creationTimestamp": rfc3339(now)},
+            "status": {"token": token, "expirationTimestamp": expiration},
+        }
+
+    async def _bound_object_claims(
+        self, target: Target, reference: dict[str, str]
+    ) -> dict[str, Any]:
+        """Resolve `spec.boundObjectRef` to the token's claims about it. Raises `StatusError`."""
+        if not reference:
+            return {}
+        kind_name = reference.get("kind", "")
+        kind = BINDABLE_KINDS.get(kind_name.lower())
+        if kind is None or (reference.get("apiVersion"), kind_name) != (
+            kind.api_version,
+            kind.kind,
+        ):
+            group_version_kind = f"{reference.get('apiVersion', '')}, Kind={kind_name}"
+            raise bad_request(f"cannot bind token to object of type {group_version_kind}")
+        name = reference.get("name", "")
+        obj = await self._listers.get(kind, target.namespace if kind.is_namespaced else "", name)
+        if obj is None:
+            raise not_found(kind, name)
+        uid = obj["metadata"]["uid"]
+        if reference.get("uid", uid) != uid:
+            message = (
+                f"the UID in the bound object reference ({reference['uid']}) does not match the "
+                "UID in record. The object might have been deleted and then recreated"
+            )
+            raise conflict(kind, name, message)
+        bound = {kind.singular: _name_and_uid(obj)}
+        if kind is BINDABLE_KINDS["pod"]:
+            if obj["spec"].get("serviceAccountName") != target.name:
+                raise bad_request(
+                    f'cannot bind token for serviceaccount "{target.name}" to pod running with '
+                    "different serviceaccount name."
+                )
+            if node_name := obj["spec"].get("nodeName"):
+                node = await self._listers.get(BINDABLE_KINDS["node"], "", node_name)
+                bound["node"] = (
+                    {"name": node_name, "uid": ""} if node is None else _name_and_uid(node)
+                )
+        return bound
+
+
+def _restrict_node(target: Target, options: WriteOptions, bound: dict[str, Any]) -> None:
+    """Let an agent request only tokens that are bound to one of its pods. Raises `StatusError`."""
+    node = "" if options.user is None else node_of(options.user)
+    if node and ("pod" not in bound or bound.get("node", {}).get("name") != node):
+        message = f'node "{node}" can only request tokens that are bound to a pod on itself'
+        raise forbidden(target.kind, target.name, message)
+
+
+def _name_and_uid(obj: Object) -> dict[str, str]:
+    return {name: obj["metadata"][name] for name in ("name", "uid")}
+
+
+def _metadata(given: dict[str, Any], account: Object) -> dict[str, Any]:
+    """Return the request's metadata with the account's name and uid. Raises `StatusError`."""
+    expected = {name: account["metadata"][name] for name in ("name", "namespace", "uid")}
+    for name in ("name", "namespace"):
+        if given.get(name, expected[name]) != expected[name]:
+            errors = FieldErrors()
+            message = f"must match the service account {name} if specified"
+            errors.invalid(f"metadata.{name}", given[name], message)
+            raise invalid(_TOKEN_REQUESTS, expected["name"], errors)
+    if given.get("uid", expected["uid"]) != expected["uid"]:
+        message = (
+            f"the UID in the token request ({given['uid']}) does not match the UID of the service "
+            f"account ({expected['uid']})"
+        )
+        raise conflict(_TOKEN_REQUESTS, expected["name"], message)
+    return {**given, **expected}
+
+
+def _validate_token_request(request: Object) -> None:
+    """Validate `expirationSeconds` and `attestations`. Raises `StatusError`."""
+    errors, duration_s = FieldErrors(), request["spec"]["expirationSeconds"]
+    field = "spec.expirationSeconds"
+    if duration_s < _EXPIRATION_S_MIN:
+        errors.invalid(field, duration_s, "may not specify a duration less than 10 minutes")
+    if duration_s > _EXPIRATION_S_MAX:
+        errors.invalid(field, duration_s, "may not specify a duration larger than 2^32 seconds")
+    if attestations := request["spec"].get("attestations"):
+        message = "attestations may only be specified with a webhook bound object reference"
+        errors.invalid("spec.attestations", attestations, message)
+    if errors:
+        raise invalid(_TOKEN_REQUESTS, "", errors)

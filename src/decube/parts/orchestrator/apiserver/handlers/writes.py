@@ -1,0 +1,194 @@
+"""Handles `create`, `update` and `patch`, including server-side apply."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.parts.orchestrator.apiserver.http.content import APPLY_PATCH, decode_body, patch_weight
+from decube.parts.orchestrator.apiserver.http.options import validate_patch_options
+from decube.parts.orchestrator.apiserver.http.responses import (
+    Response,
+    json_response,
+    success_status,
+    with_warnings,
+)
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import LEASES
+from decube.parts.orchestrator.model.schema.types import type_of
+from decube.parts.orchestrator.registry.apply import apply
+from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
+from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
+from decube.parts.orchestrator.registry.patches.strategic_merge import apply_strategic_merge_patch
+from decube.parts.orchestrator.registry.storage.node_leases import (
+    NODE_LEASE_NAMESPACE as NODE_LEASES,
+)
+from decube.parts.orchestrator.registry.storage.node_leases import parse_renewal
+from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
+from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache
+
+_OK, _CREATED = 200, 201
+_CREATED_BY_UPDATE: Final = frozenset(
+    {
+        "clusterrolebindings.rbac.authorization.k8s.io",
+        "clusterroles.rbac.authorization.k8s.io",
+        "endpoints",
+        "events",
+        "events.events.k8s.io",
+        "leases.coordination.k8s.io",
+        "limitranges",
+        "rolebindings.rbac.authorization.k8s.io",
+        "roles.rbac.authorization.k8s.io",
+        "runtimeclasses.node.k8s.io",
+        "services",
+    }
+)
+"""The resources for which a PUT creates a missing object, like `AllowCreateOnUpdate`."""
+
+
+class WriteHandler:
+    """Creates, updates and patches stored objects."""
+
+    def __init__(self, registry: Registry, renewals: RenewalCache) -> None:
+        self._registry = registry
+        self._renewals = renewals
+
+    async def handle(
+        self,
+        target: Target,
+        query: Query,
+        content: bytes,
+        content_type: str,
+        options: WriteOptions,
+    ) -> Response:
+        """Serve a `create`, `update` or `patch` request. Raises `StatusError`."""
+        if target.kind is LEASES and target.verb == "update" and target.namespace == NODE_LEASES:
+            return await self._update_node_lease(target, query, content, content_type, options)
+        return await self._write(target, query, content, content_type, options)
+
+    async def _update_node_lease(
+        self,
+        target: Target,
+        query: Query,
+        content: bytes,
+        content_type: str,
+        options: WriteOptions,
+    ) -> Response:
+        """Update a node's Lease, on a fast path if only `renewTime` changes."""
+        key, renewal = LEASES.key(*target.key), parse_renewal(content, content_type, options)
+        if renewal is not None and (lease := await self._renewals.renew(key, renewal)):
+            return json_response(lease)
+        response = await self._write(target, query, content, content_type, options)
+        if renewal is not None and not options.warnings:
+            self._renewals.remember(key, renewal)
+        return response
+
+    async def _write(
+        self,
+        target: Target,
+        query: Query,
+        content: bytes,
+        content_type: str,
+        options: WriteOptions,
+    ) -> Response:
+        is_apply = target.verb == "patch" and content_type.partition(";")[0].strip() == APPLY_PATCH
+        if target.verb == "patch":
+            validate_patch_options(query, is_apply=is_apply)
+        body = await decode_body(content, content_type)
+        options.patch_weight = patch_weight(body)
+        options.strict_errors += body.strict_errors
+        if is_apply:
+            response = await self._apply(target, body.object(), options)
+        elif target.verb == "create":
+            response = await self._create(target, body.object(), options)
+        elif target.verb == "update":
+            response = await self._update(target, body.object(), options)
+        else:
+            change = _patch_function(target, body.value, content_type)
+            obj = await self._registry.update(target.kind, target.key, change, options)
+            response = json_response(obj)
+        return with_warnings(response, options.warnings)
+
+    async def _create(self, target: Target, obj: Object, options: WriteOptions) -> Response:
+        kind = target.kind
+        if target.subresource == "binding" or kind.resource == "bindings":
+            # The legacy `bindings` resource names the pod only in the body.
+            pod = target.name or obj.get("metadata", {}).get("name", "")
+            ensure_name_and_namespace(kind, obj, target.namespace, pod)
+            options.created_name = pod
+            await self._registry.admit_subresource(kind, obj, options)
+            await self._registry.bind((target.namespace, pod), obj, options)
+            return json_response(success_status(), _CREATED)
+        ensure_name_and_namespace(kind, obj, target.namespace or "default")
+        if kind.group_resource == "nodes":
+            obj = with_not_ready_taint(obj)
+        options.created_name = str(obj["metadata"].get("name") or "")
+        created = await self._registry.create(kind, obj, options)
+        options.created_name = created["metadata"]["name"]
+        return json_response(created, _CREATED)
+
+    async def _update(self, target: Target, obj: Object, options: WriteOptions) -> Response:
+        kind = target.kind
+        ensure_name_and_namespace(kind, obj, *target.key)
+        metadata = obj["metadata"]
+
+        def replace(_: Object) -> Object:
+            if kind.custom is not None and not metadata.get("resourceVersion"):
+                errors = FieldErrors()
+                errors.invalid("metadata.resourceVersion", 0, "must be specified for an update")
+                raise invalid(kind, target.name, errors)
+            return {**obj, "metadata": dict(metadata)}
+
+        try:
+            return json_response(await self._registry.update(kind, target.key, replace, options))
+        except StatusError as error:
+            is_missing = error.reason == "NotFound" and error.details.get("name") == target.name
+            # A uid refers to a deleted object. The Lease of a deleted node must not come back.
+            is_new = not (metadata.get("uid") or target.namespace == NODE_LEASES)
+            if (
+                not (is_missing and is_new and kind.group_resource in _CREATED_BY_UPDATE)
+                or target.subresource
+            ):
+                raise
+        options.authorize_create()
+        metadata.pop("resourceVersion", None)
+        return await self._create(target, obj, options)
+
+    async def _apply(self, target: Target, config: Object, options: WriteOptions) -> Response:
+        metadata = config.setdefault("metadata", {})
+        if not isinstance(metadata, dict):
+            raise bad_request("the metadata of a configuration is an object")
+        # The configuration itself stays as the client wrote it.
+        ensure_name_and_namespace(target.kind, {"metadata": {**metadata}}, *target.key)
+        obj, is_new = await apply(self._registry, target.kind, target.key, config, options)
+        return json_response(obj, _CREATED if is_new else _OK)
+
+
+def _patch_function(target: Target, patch: Any, content_type: str) -> Callable[[Object], Object]:  # noqa: ANN401 - any JSON
+    """Return a function that applies a patch of the given content type. Raises `StatusError`."""
+    media_type = content_type.partition(";")[0].strip()
+    if media_type == "application/json-patch+json":
+        return lambda obj: apply_json_patch(obj, patch)
+    if not isinstance(patch, dict):
+        raise bad_request("a patch is an object")
+    if media_type == "application/merge-patch+json":
+        return lambda obj: apply_merge_patch(obj, patch)
+    if media_type == "application/strategic-merge-patch+json" and target.kind.custom is None:
+        struct = type_of(target.kind.api_version, target.kind.kind)
+        return lambda obj: apply_strategic_merge_patch(obj, patch, struct)
+    strategic = "" if target.kind.custom else "application/strategic-merge-patch+json, "
+    raise StatusError(
+        "UnsupportedMediaType",
+        "the body of the request was in an unknown format - accepted media types include: "
+        f"application/json-patch+json, application/merge-patch+json, {strategic}"
+        "application/apply-patch+yaml",
+    )

@@ -1,0 +1,1 @@
+"""The HTTP layer that all handlers share: requests, content negotiation, options and responses."""

@@ -1,0 +1,139 @@
+"""Content negotiation: decodes JSON, YAML and protobuf bodies, and parses `Accept`."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, Literal
+
+import msgspec
+
+from decube.kit.document_limits import TooLarge
+from decube.kit.json_documents import check_limits, decode_json
+from decube.kit.offload import LARGE, offload, weigh
+from decube.kit.text_files import decode
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.schema import protobuf
+
+if TYPE_CHECKING:
+    from decube.kit.yaml_values import RepeatedKey
+    from decube.parts.orchestrator.model.metadata import Object
+
+_PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
+_JSON: Final = ("application/json", "", "*/*")
+_YAML: Final = "application/yaml"
+APPLY_PATCH: Final = "application/apply-patch+yaml"
+# How many bytes cost as much to decode as one JSON value, the unit of `kit.offload`.
+_PROTOBUF_BYTES: Final = 8
+_YAML_BYTES: Final = 8
+Representation = Literal["object", "Table", "PartialObjectMetadata"]
+_ACCEPTED_JSON: Final = frozenset({"application/json", "application/*", "*/*", ""})
+
+
+class RequestBody:
+    """A decoded request body. `strict_errors` reports its duplicate fields.
+
+    `weight` estimates the work of applying it as a patch; see `kit.offload`.
+    """
+
+    def __init__(self, value: Any, strict_errors: list[str]) -> None:  # noqa: ANN401 - any JSON
+        self.value = value
+        self.strict_errors = strict_errors
+        self.weight = 0
+
+    def object(self) -> Object:
+        """Return the body, which must be a JSON object. Raises `StatusError`."""
+        if not isinstance(self.value, dict):
+            raise bad_request("the body is not an object")
+        return self.value
+
+
+async def decode_body(content: bytes, content_type: str) -> RequestBody:
+    """Decode a body by its content type, in a thread if it is large. Raises `StatusError`."""
+    media_type = content_type.partition(";")[0].strip().lower()
+    if not content:
+        return RequestBody({}, [])
+    try:
+        if media_type == _PROTOBUF:
+            weight = len(content) // _PROTOBUF_BYTES
+            return RequestBody(await offload(weight, protobuf.decode, content), [])
+        if media_type in (_YAML, APPLY_PATCH):
+            return await _read_yaml(content)
+        if media_type in _JSON or media_type.endswith("+json"):
+            return await _read_json(content)
+    except KeyError as error:
+        raise bad_request(f"no kind {error.args[0]} is registered") from error
+    except TooLarge as error:
+        raise StatusError("RequestEntityTooLarge", f"the body is too large: {error}") from error
+    except (ValueError, msgspec.MsgspecError) as error:
+        raise bad_request(f"the body of the request cannot be read: {error}") from error
+    raise StatusError(
+        "UnsupportedMediaType",
+        "the body of the request was in an unknown format - accepted media types include: "
+        f"application/json, {_YAML}, {_PROTOBUF}",
+    )
+
+
+def patch_weight(body: RequestBody) -> int:
+    """Estimate the work of applying a body as a patch. JSON Patch `copy` can multiply its size."""
+    operations = body.value if isinstance(body.value, list) and body.weight < LARGE else ()
+    has_copy = any(
+        isinstance(operation, dict) and operation.get("op") == "copy" for operation in operations
+    )
+    return body.weight + LARGE * has_copy
+
+
+async def _read_yaml(content: bytes) -> RequestBody:
+    """Decode YAML. Most clients actually send JSON, which is tried first because it is faster."""
+    # Fall back even if a JSON limit is exceeded: brackets in YAML strings may have counted.
+    with suppress(ValueError):
+        if (
+            content.lstrip().startswith(b"{")
+            and not (body := await _read_json(content)).strict_errors
+        ):
+            return body
+    # Always offload: YAML aliases can expand a tiny document to a large one.
+    return await offload(LARGE + len(content) // _YAML_BYTES, _decode_yaml, content)
+
+
+def _decode_yaml(content: bytes) -> RequestBody:
+    from decube.kit.manifest_yaml import KUBECTL  # noqa: PLC0415 - few need it
+    from decube.kit.yaml_documents import parse_documents  # noqa: PLC0415
+
+    duplicates: list[RepeatedKey] = []
+    documents = parse_documents(decode(content), KUBECTL, repeated=duplicates, is_request=True)
+    if len(documents) > 1:
+        raise ValueError("it has several documents")
+    strict_errors = [f'line {key.line}: key "{key.name}" already set in map' for key in duplicates]
+    body = RequestBody(documents[0] if documents else None, strict_errors)
+    encoded = msgspec.json.encode(body.value)
+    check_limits(encoded)
+    body.weight = weigh(encoded)
+    return body
+
+
+async def _read_json(content: bytes) -> RequestBody:
+    weight = weigh(content)
+    value, duplicates = await offload(weight, decode_json, content)
+    body = RequestBody(value, [f'duplicate field "{path}"' for path in duplicates])
+    body.weight = weight
+    return body
+
+
+def negotiate_representation(accept: str) -> Representation:
+    """Return the first supported representation in an `Accept` header. Raises `StatusError`."""
+    for media_range in accept.split(","):
+        media_type, *parameters = (field.strip() for field in media_range.split(";"))
+        if media_type.lower() not in _ACCEPTED_JSON:
+            continue
+        options = dict(field.partition("=")[::2] for field in parameters)
+        requested = options.get("as", "")
+        if requested == "Table" and options.get("g") == "meta.k8s.io":
+            return "Table"
+        if requested in ("PartialObjectMetadata", "PartialObjectMetadataList"):
+            return "PartialObjectMetadata"
+        if not requested:
+            return "object"
+    raise StatusError(
+        "NotAcceptable",
+        "only the following media types are accepted: application/json",
+    )

@@ -1,0 +1,117 @@
+"""Parses and validates the options of requests: `ListOptions`, `PatchOptions` and the others."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.registry.options import FieldValidation, WriteOptions
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
+    from decube.parts.orchestrator.registry.options import DeleteOptions
+
+_FIELD_MANAGER_BYTES_MAX: Final = 128
+_MATCH: Final = "resourceVersionMatch"
+_INITIAL: Final = "sendInitialEvents"
+_NOT_OLDER: Final = "NotOlderThan"
+_PROPAGATION_POLICIES: Final = ("Foreground", "Background", "Orphan")
+_FIELD_VALIDATIONS: Final[dict[str, FieldValidation]] = {
+    "": "Warn", "Strict": "Strict", "Warn": "Warn", "Ignore": "Ignore"
+}  # fmt: skip
+
+
+def _default_field_manager(user_agent: str) -> str:
+    """Return the field manager of a client that names none: the prefix of its user agent."""
+    name = "".join(
+        character for character in user_agent.partition("/")[0] if character.isprintable()
+    )
+    return name.encode()[:_FIELD_MANAGER_BYTES_MAX].decode(errors="ignore")
+
+
+def validate_patch_options(query: Query, *, is_apply: bool) -> None:
+    """Validate `fieldManager` and `force`, like `ValidatePatchOptions`. Raises `StatusError`."""
+    errors = FieldErrors()
+    manager = query.get("fieldManager", "")
+    if is_apply and not manager:
+        errors.required("fieldManager", "is required for apply patch")
+    if not is_apply and "force" in query:
+        errors.forbidden("force", "may not be specified for non-apply patch")
+    if len(manager.encode()) > _FIELD_MANAGER_BYTES_MAX:
+        errors.too_long("fieldManager", _FIELD_MANAGER_BYTES_MAX)
+    for position, character in enumerate(manager):
+        if not character.isprintable():
+            detail = f"invalid character U+{ord(character):04X} (at position {position})"
+            errors.invalid("fieldManager", manager, detail)
+    _raise_if_invalid("PatchOptions", errors)
+
+
+def validate_list_options(query: Query, *, is_watch: bool) -> None:
+    """Validate `resourceVersionMatch` and `sendInitialEvents`. Raises `StatusError`."""
+    match, version = query.get(_MATCH, ""), query.get("resourceVersion", "")
+    if not match and _INITIAL not in query:
+        return
+    errors = FieldErrors()
+    if is_watch:
+        if _INITIAL not in query:
+            errors.forbidden(
+                _MATCH, f"{_MATCH} is forbidden for watch unless {_INITIAL} is provided"
+            )
+        elif match != _NOT_OLDER:
+            errors.forbidden(_MATCH, f"{_INITIAL} requires setting {_MATCH} to {_NOT_OLDER}")
+    else:
+        if _INITIAL in query:
+            errors.forbidden(_INITIAL, f"{_INITIAL} is forbidden for list")
+        if match and not version:
+            errors.forbidden(_MATCH, f"{_MATCH} is forbidden unless resourceVersion is provided")
+        if match not in ("Exact", _NOT_OLDER, ""):
+            errors.unsupported(_MATCH, match, ("Exact", _NOT_OLDER, ""))
+        if match == "Exact" and version == "0":
+            errors.forbidden(_MATCH, f'{_MATCH} "exact" is forbidden for resourceVersion "0"')
+    if match and query.get("continue"):
+        errors.forbidden(_MATCH, f"{_MATCH} is forbidden when continue is provided")
+    _raise_if_invalid("ListOptions", errors)
+
+
+def validate_delete_options(options: DeleteOptions) -> None:
+    """Validate `propagationPolicy` and `orphanDependents`. Raises `StatusError`."""
+    policy, errors = options.propagation_policy, FieldErrors()
+    if policy and options.orphan_dependents is not None:
+        detail = "orphanDependents and deletionPropagation cannot be both set"
+        errors.invalid("propagationPolicy", policy, detail)
+    if policy and policy not in _PROPAGATION_POLICIES:
+        errors.unsupported("propagationPolicy", policy, (*_PROPAGATION_POLICIES, "nil"))
+    _raise_if_invalid("DeleteOptions", errors)
+
+
+def _raise_if_invalid(kind: str, errors: FieldErrors) -> None:
+    if errors:
+        message = f'{kind}.meta.k8s.io "" is invalid: {errors}'
+        causes = msgspec.to_builtins(list(errors))
+        raise StatusError("Invalid", message, group="meta.k8s.io", kind=kind, causes=causes)
+
+
+def parse_write_options(target: Target, query: Query, user_agent: str) -> WriteOptions:
+    """Parse the options of a write from its query and user agent. Raises `StatusError`."""
+    validation = _FIELD_VALIDATIONS.get(query.get("fieldValidation", ""))
+    if validation is None:
+        raise bad_request(
+            f"fieldValidation is Ignore, Warn or Strict, not {query['fieldValidation']}"
+        )
+    return WriteOptions(
+        manager=query.get("fieldManager") or _default_field_manager(user_agent),
+        validation=validation,
+        is_dry_run=is_dry_run([query["dryRun"]] if query.get("dryRun") else []),
+        subresource=target.subresource,
+        is_forced=query.flag("force"),
+    )
+
+
+def is_dry_run(values: list[str]) -> bool:
+    """Validate the values of `dryRun`, and return whether there are any. Raises `StatusError`."""
+    if any(value != "All" for value in values):
+        raise bad_request(f"dryRun can only be All, not {', '.join(values)}")
+    return bool(values)

@@ -1,0 +1,95 @@
+"""An HTTP request to the Kubernetes API: its headers, query and body, and its per-request state."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.parts.orchestrator.apiserver.http.request_info import Target, parse_query
+from decube.parts.orchestrator.model.errors import StatusError
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.access.users import User
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.registry.options import WriteOptions
+
+    Receive = Callable[[], Awaitable[dict[str, Any]]]
+
+_BODY_BYTES_MAX: Final = 3 * 1024 * 1024
+
+
+class ApiRequest:
+    """A request, with the state that authentication and routing attach to it."""
+
+    def __init__(self, scope: dict[str, Any], receive: Receive) -> None:
+        self.scope = scope
+        self.method: str = scope["method"]
+        self.path = scope["raw_path"].decode("latin-1").partition("?")[0]
+        self.query = parse_query(scope["query_string"])
+        self.user: User | None = None
+        """The effective user, set by authentication."""
+        self.impersonator: User | None = None
+        """The authenticated user, if it impersonates `user`."""
+        self.object_name = ""
+        """The name of the object for the audit log, if the path lacks it."""
+        self.target: Target | None = None
+        """The resource and verb, set after authentication. None for a non-resource URL."""
+        self.write_options: WriteOptions | None = None
+        self.content = b""
+        """The body of a write, once it was read."""
+        # Holds only the last value of a repeated header.
+        self._headers_by_name = dict(scope["headers"])
+        self._cleanup: ExitStack | None = None
+        self._receive = receive
+
+    @property
+    def cleanup(self) -> ExitStack:
+        """The callbacks to run once the response is sent. Lazy, since most requests have none."""
+        if self._cleanup is None:
+            self._cleanup = ExitStack()
+        return self._cleanup
+
+    def end(self) -> None:
+        """Run the `cleanup` callbacks."""
+        if self._cleanup is not None:
+            self._cleanup.close()
+
+    @property
+    def address(self) -> str:
+        """The address at which the client reached the server."""
+        host, port = self.scope["server"]
+        return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+    def header(self, name: bytes) -> str:
+        """Return the value of a header, with repeated ones joined by commas, or ""."""
+        if len(self._headers_by_name) < len(self.scope["headers"]):
+            return ", ".join(self.headers(name))
+        value: bytes = self._headers_by_name.get(name, b"")
+        return value.decode("latin-1")
+
+    def has_any_header(self, names: frozenset[bytes]) -> bool:
+        """Return whether the request has any of these headers."""
+        return not names.isdisjoint(self._headers_by_name)
+
+    def headers(self, name: bytes) -> list[str]:
+        """Return all values of a header field."""
+        return [value.decode("latin-1") for field, value in self.scope["headers"] if field == name]
+
+    @property
+    def user_name(self) -> str:
+        """The name of the effective user, "" before authentication."""
+        return self.user.name if self.user is not None else ""
+
+    async def body(self) -> bytes:
+        """Read the whole body. Raises `StatusError` if it exceeds 3 MiB."""
+        content = bytearray()
+        while True:
+            message = await self._receive()
+            content += message.get("body", b"")
+            if len(content) > _BODY_BYTES_MAX:
+                detail = f"the body has more than {_BODY_BYTES_MAX} bytes"
+                raise StatusError("RequestEntityTooLarge", detail)
+            if not message.get("more_body"):
+                return bytes(content)

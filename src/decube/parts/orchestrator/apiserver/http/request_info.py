@@ -1,0 +1,162 @@
+"""Resolves the method, path and query of a request to a resource and an authorization verb.
+
+    /api/v1/namespaces/NAMESPACE/pods/NAME/log
+    /apis/apps/v1/deployments
+
+`target_of` looks the resource up among the served kinds. `request_info` only parses the URL, for
+the audit log, which also covers requests that are rejected earlier or name an unknown resource.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import parse_qsl, unquote
+
+from decube.kit.document_limits import DIGITS_MAX
+from decube.parts.orchestrator.apiserver.http.responses import path_not_found
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
+
+_VERBS: Final = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+_NAMESPACES: Final = "namespaces"
+_PROXY: Final = "proxy"
+_FALSE: Final = frozenset({"", "0", "f", "false"})
+_REQUEST_INFO_VERBS: Final = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update"}
+_NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
+
+
+class Target(NamedTuple):
+    """The resource, authorization verb and object name of a resource request."""
+
+    kind: ResourceKind
+    verb: str
+    namespace: str = ""
+    name: str = ""
+    subresource: str = ""
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """The namespace and name of the object."""
+        return self.namespace, self.name
+
+
+def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Target | None:
+    """Return the target of a request, or None if its path names no served resource.
+
+    Raises `StatusError` for a method or subresource that the resource does not have.
+    """
+    segments = path.strip("/").split("/")
+    if "%" in path:
+        segments = [unquote(segment) for segment in segments]
+    if segments[0] == "api" and len(segments) > 2:  # noqa: PLR2004 - /api/v1/RESOURCE
+        group, version, rest = "", segments[1], segments[2:]
+    elif segments[0] == "apis" and len(segments) > 3:  # noqa: PLR2004 - /apis/GROUP/VERSION/RESOURCE
+        group, version, rest = segments[1], segments[2], segments[3:]
+    else:
+        return None
+    namespace = ""
+    if rest[0] == "watch" and len(rest) > 1:
+        rest, query = rest[1:], Query(watch="true")  # the deprecated `/watch/` prefix
+    if rest[0] == _NAMESPACES and rest[2:] and _is_namespaced(catalogue, group, version, rest[2]):
+        namespace, rest = rest[1], rest[2:]
+    kind = catalogue.find(group, version, rest[0])
+    if rest[2:3] == [_PROXY]:
+        rest = rest[:3]  # What follows is a path in the pod.
+    if kind is None or len(rest) > 3 or (namespace and not kind.is_namespaced):  # noqa: PLR2004
+        return None
+    name, subresource = [*rest[1:], "", ""][:2]
+    verb = _verb(kind, method, name, subresource, query)
+    if verb == "deletecollection" and kind.is_namespaced and not namespace:
+        raise _method_not_allowed()
+    return Target(kind, verb, namespace, name, subresource)
+
+
+def _is_namespaced(catalogue: Catalogue, group: str, version: str, resource: str) -> bool:
+    """Tell a resource, as in `namespaces/A/pods`, from a subresource: `namespaces/A/status`."""
+    kind = catalogue.find(group, version, resource)
+    return kind is not None and kind.is_namespaced
+
+
+def _verb(kind: ResourceKind, method: str, name: str, subresource: str, query: Query) -> str:
+    if method == "GET":
+        verb = "get" if name else "list"
+        if query.flag("watch") and not subresource:
+            verb = "watch"
+    else:
+        verb = _VERBS.get(method, "")
+        if verb == "delete" and not name:
+            verb = "deletecollection"
+    served = kind.subresources.get(subresource)
+    if subresource and served is None:
+        raise path_not_found()
+    is_misplaced = verb == "create" and name and not subresource
+    if is_misplaced or verb not in (kind.verbs if served is None else served.verbs):
+        raise _method_not_allowed()
+    return verb
+
+
+def _method_not_allowed() -> StatusError:
+    message = "the server does not allow this method on the requested resource"
+    return StatusError("MethodNotAllowed", message)
+
+
+class Query(dict[str, str]):
+    """The query parameters of a URL. Of repeated parameters, the last one counts."""
+
+    def flag(self, name: str) -> bool:
+        """Return whether a parameter is set to true."""
+        return self.get(name, "").lower() not in _FALSE
+
+    def integer(self, name: str) -> int:
+        """Return a non-negative integer parameter, 0 if it is absent. Raises `StatusError`."""
+        value = self.get(name, "") or "0"
+        if not value.isdecimal() or not value.isascii() or len(value) > DIGITS_MAX:
+            raise bad_request(f'the parameter {name} is not a number: "{value}"')
+        return int(value)
+
+
+def parse_query(query_string: bytes) -> Query:
+    """Parse a raw query string."""
+    if not query_string:
+        return Query()
+    return Query(parse_qsl(query_string.decode("latin-1"), keep_blank_values=True))
+
+
+class RequestInfo(NamedTuple):
+    """A parsed request URL. Without a `resource`, `verb` is the HTTP method in lower case."""
+
+    verb: str
+    group: str = ""
+    version: str = ""
+    resource: str = ""
+    subresource: str = ""
+    namespace: str = ""
+    name: str = ""
+
+
+def request_info(method: str, path: str, query: Query) -> RequestInfo:
+    """Parse the method and URL of a request, like upstream's `NewRequestInfo`."""
+    match [unquote(segment) for segment in path.strip("/").split("/")]:
+        case ["api", version, *rest] if rest:
+            group = ""
+        case ["apis", group, version, *rest] if rest:
+            pass
+        case _:
+            return RequestInfo(method.lower())
+    verb = _REQUEST_INFO_VERBS.get(method, method.lower())
+    if rest[0] == "watch" and rest[1:]:
+        verb, rest = "watch", rest[1:]
+    namespace = ""
+    if rest[0] == "namespaces" and rest[1:]:
+        namespace = rest[1]
+        if rest[2:] and rest[2] not in _NAMESPACE_SUBRESOURCES:
+            rest = rest[2:]
+    resource, name, subresource = [*rest, "", ""][:3]
+    if verb == "get" and query.flag("watch") and not subresource:
+        verb = "watch"
+    elif not name:
+        verb = {"get": "list", "delete": "deletecollection"}.get(verb, verb)
+    return RequestInfo(verb, group, version, resource, subresource, namespace, name)

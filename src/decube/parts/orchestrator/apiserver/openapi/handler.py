@@ -1,0 +1,62 @@
+"""Serves `/openapi/v3` and `/openapi/v2`. The built-in documents are generated at build time."""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+from functools import cache
+from importlib.resources import files
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
+from decube.parts.orchestrator.apiserver.openapi.custom_resources import (
+    custom_document,
+    custom_hashes,
+)
+from decube.parts.orchestrator.apiserver.openapi.v2 import v2_response
+from decube.parts.orchestrator.model import schema
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
+
+_V3_PATH: Final = "/openapi/v3"
+_SUFFIX: Final = ".json.gz"
+_V2_PATH: Final = "/openapi/v2"
+
+
+@cache
+def _built_in_hashes() -> dict[str, str]:
+    """Return the hash of each built-in document, by its path such as `apis/apps/v1`."""
+    return {
+        file.name.removesuffix(_SUFFIX).replace("_", "/"): hashlib.sha256(
+            file.read_bytes()
+        ).hexdigest()
+        for file in files(schema).joinpath("openapi").iterdir()
+        if file.name.endswith(_SUFFIX)
+    }
+
+
+def openapi_response(
+    path: str, accept: str, encoding: str, catalogue: Catalogue
+) -> Response | None:
+    """Return the OpenAPI document at a path, or None if there is none."""
+    if path.rstrip("/") == _V2_PATH:
+        return v2_response(accept, catalogue)
+    if not path.startswith(_V3_PATH):
+        return None
+    name = path.removeprefix(_V3_PATH).strip("/")
+    custom = custom_hashes(catalogue)
+    if not name:
+        paths = {
+            name: {"serverRelativeURL": f"{_V3_PATH}/{name}?hash={digest}"}
+            for name, digest in sorted({**custom, **_built_in_hashes()}.items())
+        }
+        return json_response({"paths": paths})
+    if name not in _built_in_hashes():
+        return json_response(custom_document(catalogue, name)) if name in custom else None
+    file = files(schema).joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
+    content = file.read_bytes()
+    cached = (b"cache-control", b"public, max-age=31536000")
+    if "gzip" in encoding:
+        return Response(200, content, headers=[(b"content-encoding", b"gzip"), cached])
+    return Response(200, gzip.decompress(content), headers=[cached])

@@ -1,0 +1,264 @@
+"""Authenticates and authorizes each request, and dispatches it to its handler."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from decube.access.authorization.types import GROUP as ROLES
+from decube.access.users import ADMINISTRATORS
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+from decube.parts.orchestrator.apiserver.auth.escalation import EscalationCheck
+from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
+from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
+from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
+from decube.parts.orchestrator.apiserver.handlers.node_join import JOIN_PATH, NodeJoinHandler
+from decube.parts.orchestrator.apiserver.handlers.probes import PROBE_PATHS, probe_response
+from decube.parts.orchestrator.apiserver.handlers.reads import ReadHandler
+from decube.parts.orchestrator.apiserver.handlers.resource_metrics import (
+    ResourceMetricsHandler,
+    is_metrics_request,
+)
+from decube.parts.orchestrator.apiserver.handlers.reviews import ReviewHandler, is_review
+from decube.parts.orchestrator.apiserver.handlers.scale import ScaleHandler
+from decube.parts.orchestrator.apiserver.handlers.token_requests import TokenRequestHandler
+from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
+from decube.parts.orchestrator.apiserver.http.content import decode_body, negotiate_representation
+from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS
+from decube.parts.orchestrator.apiserver.http.options import parse_write_options
+from decube.parts.orchestrator.apiserver.http.request_info import target_of
+from decube.parts.orchestrator.apiserver.http.responses import (
+    ChunkedResponse,
+    RawResponse,
+    Response,
+    json_response,
+    path_not_found,
+    with_warnings,
+)
+from decube.parts.orchestrator.apiserver.openapi.handler import openapi_response
+from decube.parts.orchestrator.apiserver.streaming.handler import (
+    AGENTS_PATH,
+    STREAMING_SUBRESOURCES,
+    PodStreamHandler,
+)
+from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
+from decube.parts.orchestrator.identity.revocations import Revocations
+from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.version import GIT_VERSION
+from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache
+
+if TYPE_CHECKING:
+    from decube.access.always_on import AlwaysOn
+    from decube.access.users import User
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.apiserver.http.limits import InFlightLimits
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
+    from decube.parts.orchestrator.health import Readiness
+    from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
+    from decube.parts.orchestrator.identity.token_key import TokenKey
+    from decube.parts.orchestrator.policies.following import PolicyAddresses
+    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
+    from decube.parts.orchestrator.usage.reports import UsageCache
+
+VERSION: Final = {
+    "major": "1",
+    "minor": "37",
+    "gitVersion": GIT_VERSION,
+    "platform": "linux/amd64",
+    # Strictly typed clients, such as the Python one, require these fields.
+    "gitCommit": "",
+    "gitTreeState": "",
+    "buildDate": "",
+    "goVersion": "",
+    "compiler": "",
+}
+_CREATED: Final = 201
+_DEPRECATION_WARNINGS: Final = {
+    "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
+}
+_HUGE_BODY_BYTES: Final = 256 * 1024
+_HUGE_WRITES_MAX: Final = 4
+"""Further large writes wait undecoded: a decoded body needs up to 30 times the memory."""
+
+
+class Router:
+    """Routes requests to handlers, after authentication and authorization."""
+
+    def __init__(  # noqa: PLR0913 - the parts of the orchestrator
+        self,
+        store: NodeLeaseStore,
+        registry: Registry,
+        watch_caches: WatchCaches,
+        *,
+        listers: Listers,
+        guard: AlwaysOn,
+        clock: Clock,
+        token_key: TokenKey,
+        certificates: NodeCertificateSigner,
+        usage: UsageCache,
+        addresses: PolicyAddresses,
+        links: AgentLinks,
+        readiness: Readiness,
+        limits: InFlightLimits = DEFAULT_LIMITS,
+    ) -> None:
+        self._readiness = readiness
+        self._watch_caches = watch_caches
+        self._catalogue = watch_caches.catalogue
+        self._definitions = watch_caches.definitions
+        accounts = ServiceAccountAuthenticator(token_key, listers, Revocations(store, clock), clock)
+        self._token_key = token_key
+        self._token_requests = TokenRequestHandler(token_key, listers, clock, RandomIds())
+        self.access = AccessControl(guard, accounts, NodeAuthorizer(watch_caches))
+        self._escalation = EscalationCheck(guard, registry, listers)
+        self._node_join = NodeJoinHandler(self.access, certificates, registry, listers, clock)
+        self._reviews = ReviewHandler(guard, accounts)
+        self._discovery = DiscoveryHandler(watch_caches.catalogue)
+        self._reads = ReadHandler(store, watch_caches, listers, clock, limits)
+        self._registry = registry
+        self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
+        self._writes = WriteHandler(registry, RenewalCache(store))
+        self._deletions = DeleteHandler(store, registry, clock)
+        self._scale = ScaleHandler(registry, clock)
+        self._evictions = EvictionHandler(store, registry, clock)
+        self._pod_streams = PodStreamHandler(registry, addresses, links)
+        self._metrics = ResourceMetricsHandler(usage, watch_caches, clock)
+
+    async def route(self, request: ApiRequest) -> Response | ChunkedResponse | RawResponse:
+        """Authenticate, authorize and handle a request. Raises `StatusError`."""
+        if public := self._route_public(request):
+            return public
+        if request.path.startswith(JOIN_PATH):
+            return await self._route_node_request(request)
+        user = await self.access.authenticate_request(request)
+        target = target_of(self._catalogue, request.method, request.path, request.query)
+        if target is None:
+            # The cache may not have a CustomResourceDefinition that was just created.
+            await self._definitions.wait_until(await self._registry.revision())
+            target = target_of(self._catalogue, request.method, request.path, request.query)
+        if target is None:
+            self.access.authorize_non_resource(user, request)
+            return self._route_non_resource(request)
+        request.target = target
+        self.access.authorize_request(user, target, request.query)
+        if target.subresource in STREAMING_SUBRESOURCES:
+            return await self._pod_streams.handle(target, request)
+        if is_metrics_request(target):
+            return await self._metrics.handle(target, request)
+        if not is_review(target):
+            await self._watch_caches.wait_until_synced(target.kind)
+        if target.verb in ("get", "list", "watch"):
+            response = await self._read(target, request)
+        else:
+            response = await self._write(target, request, user)
+        custom = target.kind.custom
+        warning = (
+            _DEPRECATION_WARNINGS.get(target.kind.group_resource, "")
+            if custom is None
+            else custom.deprecation_warning
+        )
+        if warning and isinstance(response, Response):
+            with_warnings(response, (warning,))
+        return response
+
+    async def _route_node_request(
+        self, request: ApiRequest
+    ) -> Response | ChunkedResponse | RawResponse:
+        """Route a request from an agent, or from a machine that is joining."""
+        if request.path.startswith(AGENTS_PATH):
+            user = await self.access.authenticate_request(request)
+            return await self._pod_streams.handle_agent(user, request)
+        return await self._node_join.handle(request)
+
+    def _write_options(self, target: Target, request: ApiRequest, user: User) -> WriteOptions:
+        """Return the options of a write, with the authorization checks that need its body."""
+        options = parse_write_options(target, request.query, request.header(b"user-agent"))
+        options.user = user
+        request.write_options = options
+        options.authorize_create = lambda: self.access.authorize(
+            user, target._replace(verb="create")
+        )
+        if target.kind.group == ROLES and ADMINISTRATORS not in user.groups:
+            options.authorize_grant = partial(self._escalation.authorize, user)
+        elif target.kind.group_resource == "secrets":
+            options.authorize_grant = partial(self.access.authorize_secret_write, user)
+        return options
+
+    async def _write(
+        self, target: Target, request: ApiRequest, user: User
+    ) -> Response | ChunkedResponse:
+        content = request.content = await request.body()
+        if len(content) < _HUGE_BODY_BYTES:
+            return await self._write_body(target, request, user, content)
+        async with self._huge_writes:
+            return await self._write_body(target, request, user, content)
+
+    async def _write_body(
+        self, target: Target, request: ApiRequest, user: User, content: bytes
+    ) -> Response | ChunkedResponse:
+        content_type = request.header(b"content-type")
+        options = self._write_options(target, request, user)
+        if target.subresource == "approval":
+            stored = await self._registry.get(target.kind, *target.key)
+            self.access.authorize_approval(user, stored)
+        if target.subresource == "scale":
+            return await self._scale.update(target, content, content_type, options)
+        if target.subresource == "eviction":
+            sent = (await decode_body(content, content_type)).object()
+            return await self._evictions.handle(target, sent, options)
+        if target.verb in ("delete", "deletecollection"):
+            body = await decode_body(content, content_type)
+            response = await self._deletions.handle(target, request, body, options)
+            if isinstance(response, Response):
+                with_warnings(response, options.warnings)
+            return response
+        if not (is_review(target) or target.subresource == "token"):
+            return await self._writes.handle(target, request.query, content, content_type, options)
+        if negotiate_representation(request.header(b"accept")) == "Table":
+            raise StatusError("NotAcceptable", "the answer to a question cannot be a table")
+        sent = (await decode_body(content, content_type)).object()
+        if target.subresource == "token":
+            result = await self._token_requests.handle(target, sent, options)
+        else:
+            result = await self._reviews.handle(target, user, sent, options)
+        return with_warnings(json_response(result, _CREATED), options.warnings)
+
+    async def _read(self, target: Target, request: ApiRequest) -> Response | ChunkedResponse:
+        if target.subresource == "scale":
+            return await self._scale.get(target, request.header(b"accept"))
+        if target.verb == "watch":
+            return await self._reads.watch(target, request)
+        if target.verb == "list":
+            return await self._reads.list(target, request)
+        return await self._reads.get(target, request.query, request.header(b"accept"))
+
+    def _route_non_resource(self, request: ApiRequest) -> Response:
+        """Serve discovery, OpenAPI and the OpenID documents of the service account issuer."""
+        if request.path == KEYS_PATH:
+            keys = json_response(self._token_key.key_set())
+            return Response(200, keys.body, b"application/jwk-set+json")
+        if request.path == "/.well-known/openid-configuration":
+            return json_response(openid_configuration(request.address))
+        path, accept = request.path, request.header(b"accept")
+        response = self._discovery.handle(path, accept)
+        encoding = request.header(b"accept-encoding")
+        response = response or openapi_response(path, accept, encoding, self._catalogue)
+        if response is None:
+            raise path_not_found()
+        return response
+
+    def _route_public(self, request: ApiRequest) -> Response | None:
+        """Serve `/version` and the health probes, which need no authentication; else None."""
+        if request.path.rstrip("/") == "/version":
+            return json_response(VERSION)
+        if request.path.startswith(PROBE_PATHS):
+            return probe_response(request.path, request.query.get("exclude", ""), self._readiness)
+        return None

@@ -1,0 +1,1 @@
+"""Streams between clients and pods, over connections that the agents open."""

@@ -1,0 +1,178 @@
+"""The subresources that a pod's agent serves: `log`, `exec`, `attach`, `portforward`, `proxy`.
+
+Also the endpoints that agents call, since they open all connections (see `links`).
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import parse_qsl
+
+from decube.access.users import ADMINISTRATORS
+from decube.parts.orchestrator.apiserver.http.responses import (
+    ChunkedResponse,
+    RawResponse,
+    path_not_found,
+)
+from decube.parts.orchestrator.apiserver.streaming.links import pod_reference, relay_response
+from decube.parts.orchestrator.apiserver.streaming.proxy import ProxyHandler, proxied_path
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.node_users import node_of
+from decube.parts.orchestrator.model.nodes import is_simulated
+from decube.parts.orchestrator.registry.options import WriteOptions
+
+if TYPE_CHECKING:
+    from decube.access.users import User
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
+    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.policies.following import PolicyAddresses
+    from decube.parts.orchestrator.registry.service import Registry
+
+AGENTS_PATH: Final = "/decube/v1/agents/"
+STREAMING_SUBRESOURCES: Final = frozenset({"attach", "exec", "log", "portforward", "proxy"})
+
+_FORWARDED_HEADERS: Final = (
+    "origin",
+    "sec-websocket-extensions",
+    "sec-websocket-key",
+    "sec-websocket-protocol",
+    "sec-websocket-version",
+    "x-stream-protocol-version",
+)
+"""The headers that negotiate the streaming protocol between the client and the runtime."""
+_STREAM_OPTIONS: Final = ("stdin", "stdout", "stderr", "tty")
+_PULL_FAILURES: Final = {
+    "ErrImagePull": "image can't be pulled",
+    "ImagePullBackOff": "trying and failing to pull image",
+}
+
+
+class PodStreamHandler:
+    """Connects clients to the agents of their pods."""
+
+    def __init__(self, registry: Registry, addresses: PolicyAddresses, links: AgentLinks) -> None:
+        self._registry = registry
+        self._addresses = addresses
+        self._links = links
+        self._proxy = ProxyHandler(registry, self._links)
+
+    async def handle(self, target: Target, request: ApiRequest) -> RawResponse:
+        """Admit a client's request, and relay it to the pod's agent. Raises `StatusError`."""
+        if target.subresource != "log":
+            options = WriteOptions(user=request.user, subresource=target.subresource)
+            connect_options = _connect_options(target, request)
+            await self._registry.admit_connect(target.kind, target.key, connect_options, options)
+        if target.subresource == "proxy":
+            return await self._proxy.handle(target, request)
+        pod = await self._registry.get(target.kind, *target.key)
+        node = pod.get("spec", {}).get("nodeName", "")
+        if not node:
+            raise bad_request(f"pod {target.name} does not have a host assigned")
+        await self._reject_simulated_node(node, target)
+        container = _container_of(pod, target, request)
+        if target.subresource == "log" and request.query.get("previous") != "true":
+            _reject_never_started(pod, container)
+        headers = {
+            name: values
+            for name in _FORWARDED_HEADERS
+            if (values := request.headers(name.encode()))
+        }
+        task: dict[str, Any] = {
+            "kind": target.subresource,
+            "method": request.method,
+            "pod": pod_reference(pod),
+            "container": container,
+            "query": request.scope["query_string"].decode("latin-1"),
+            "headers": headers,
+        }
+        link = await self._links.open(node, task)
+        return RawResponse(partial(relay_response, link))
+
+    async def _reject_simulated_node(self, name: str, target: Target) -> None:
+        """Raise `StatusError` if a node is simulated, because it runs no containers."""
+        try:
+            node = await self._registry.get(NODES, "", name)
+        except StatusError:
+            return  # The agent of a deleted node may still be connected.
+        if is_simulated(node):
+            message = (
+                f"{target.subresource} is not available: pod {target.name} is on the simulated "
+                f"node {name}, which runs no containers"
+            )
+            raise StatusError("ServiceUnavailable", message)
+
+    async def handle_agent(self, user: User, request: ApiRequest) -> ChunkedResponse | RawResponse:
+        """Serve a request from the agent of a node. Raises `StatusError`.
+
+        GET  NODE/tasks              a stream of clients' requests for the node's pods
+        POST NODE/links/ID           the connection that serves one task
+        GET  NODE/policy-addresses   the pod IPs that its NetworkPolicies select
+        """
+        node, _, rest = request.path.removeprefix(AGENTS_PATH).partition("/")
+        if (not node or node_of(user) != node) and ADMINISTRATORS not in user.groups:
+            raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
+        if (request.method, rest) == ("GET", "tasks"):
+            return ChunkedResponse(self._links.tasks(node), is_endless=True)
+        if (request.method, rest) == ("GET", "policy-addresses"):
+            return ChunkedResponse(self._addresses.lines(node), is_endless=True)
+        kind, _, link_id = rest.partition("/")
+        if (request.method, kind) == ("POST", "links"):
+            return RawResponse(partial(self._links.serve, link_id))
+        raise path_not_found()
+
+
+def _connect_options(target: Target, request: ApiRequest) -> Object:
+    """Return the options object, such as `PodExecOptions`, that admission sees for CONNECT."""
+    query = request.query
+    options: Object = {name: True for name in _STREAM_OPTIONS if query.flag(name)}
+    if target.subresource == "proxy":
+        options = {"path": proxied_path(request)}
+    elif query.get("container"):
+        options["container"] = query["container"]
+    if target.subresource == "exec":
+        pairs = parse_qsl(request.scope["query_string"].decode("latin-1"), keep_blank_values=True)
+        options["command"] = [value for name, value in pairs if name == "command"]
+    return {
+        "kind": target.kind.subresources[target.subresource].kind,
+        "apiVersion": "v1",
+        **options,
+    }
+
+
+def _container_of(pod: Pod, target: Target, request: ApiRequest) -> str:
+    """Return the container named in the query, or the pod's only one. Raises `StatusError`."""
+    if target.subresource == "portforward":
+        return ""
+    spec = pod["spec"]
+    names = [container["name"] for container in spec.get("containers") or ()]
+    other_containers = (*spec.get("initContainers", ()), *spec.get("ephemeralContainers", ()))
+    name = request.query.get("container", "")
+    if not name and len(names) > 1:
+        message = f"a container name must be specified for pod {target.name}, choose one of: "
+        raise bad_request(f"{message}[{' '.join(names)}]")
+    if name and name not in (*names, *(container["name"] for container in other_containers)):
+        raise bad_request(f"container {name} is not valid for pod {target.name}")
+    return name or next(iter(names), "")
+
+
+def _reject_never_started(pod: Pod, container: str) -> None:
+    """Raise `StatusError` if a container is waiting for its first start, so it has no log."""
+    pod_status = pod.get("status", {})
+    for status in (
+        *(pod_status.get("containerStatuses") or ()),
+        *(pod_status.get("initContainerStatuses") or ()),
+        *(pod_status.get("ephemeralContainerStatuses") or ()),
+    ):
+        waiting = status.get("state", {}).get("waiting")
+        if status["name"] == container and waiting and not status.get("lastState"):
+            reason = waiting.get("reason", "")
+            raise bad_request(
+                f'container "{container}" in pod "{name_of(pod)}" is waiting to start: '
+                f"{_PULL_FAILURES.get(reason, reason)}"
+            )

@@ -1,0 +1,107 @@
+"""TCP tunnels from this server to pods, through their agents. Webhook calls use them.
+
+The agent only relays bytes, so TLS runs end to end. The caller gets one end of a socket pair, and
+uses it like a direct connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import asynccontextmanager, closing
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.apiserver.streaming.links import pod_reference
+from decube.parts.orchestrator.model.errors import StatusError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.parts.orchestrator.apiserver.streaming.links import AgentLink, AgentLinks
+    from decube.parts.orchestrator.model.api import Pod
+
+_SWITCHING: Final = 101
+_READ_BYTES: Final = 1 << 16
+
+
+class _Status(msgspec.Struct):
+    message: str
+
+
+class PodTunnels:
+    """Opens TCP connections to the ports of pods."""
+
+    def __init__(self, links: AgentLinks) -> None:
+        self._links = links
+
+    @asynccontextmanager
+    async def open(self, pod: Pod, port: int) -> AsyncIterator[socket.socket | None]:
+        """Yield a socket connected to a pod's port, or None if its agent is not connected here.
+
+        Raises `Unavailable` if the agent cannot reach the port. The caller sets the timeout.
+        """
+        link = await self._link(pod, port)
+        if link is None:
+            yield None
+            return
+        with closing(link):
+            await _wait_until_connected(link)
+            local, remote = socket.socketpair()
+            with local:
+                reader, writer = await asyncio.open_unix_connection(sock=remote)
+                relays = (_relay_from_pod(link, writer), _relay_to_pod(reader, link))
+                tasks = [asyncio.create_task(relay, name="tunnel") for relay in relays]
+                try:
+                    yield local
+                finally:
+                    for task in tasks:
+                        task.cancel()
+                    writer.transport.abort()
+                    await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _link(self, pod: Pod, port: int) -> AgentLink | None:
+        task = {
+            "kind": "tunnel",
+            "method": "CONNECT",
+            "pod": pod_reference(pod),
+            "container": "",
+            "query": "",
+            "headers": {},
+            "port": port,
+        }
+        try:
+            return await self._links.open(pod["spec"].get("nodeName", ""), task)
+        except StatusError:
+            return None
+
+
+async def _wait_until_connected(link: AgentLink) -> None:
+    """Wait until the agent has connected to the port. Raises `Unavailable` with its reason."""
+    try:
+        if (await link.head()).status == _SWITCHING:
+            return
+        body = b""
+        while len(body) < _READ_BYTES and (chunk := await link.read()):
+            body += chunk
+        reason = msgspec.json.decode(body, type=_Status).message
+    except StatusError as error:
+        reason = error.message
+    except msgspec.DecodeError:
+        reason = "the response of the node's agent cannot be read"
+    raise Unavailable(reason)
+
+
+async def _relay_from_pod(link: AgentLink, writer: asyncio.StreamWriter) -> None:
+    """Relay the pod's bytes to the local socket, and close it at their end."""
+    with closing(writer):
+        while data := await link.read():
+            writer.write(data)
+            await writer.drain()
+
+
+async def _relay_to_pod(reader: asyncio.StreamReader, link: AgentLink) -> None:
+    while data := await reader.read(_READ_BYTES):
+        await link.write(data)

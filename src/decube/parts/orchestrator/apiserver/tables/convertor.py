@@ -1,0 +1,146 @@
+"""Converts objects to a `Table` or to `PartialObjectMetadata`, like upstream's `TableConvertor`.
+
+Table rows omit `managedFields`: no client shows them, and kubectl would spend most of its time
+decoding them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from decube.parts.orchestrator.apiserver.tables.cluster import CLUSTER_COLUMNS
+from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, age_of
+from decube.parts.orchestrator.apiserver.tables.extensions import EXTENSION_COLUMNS
+from decube.parts.orchestrator.apiserver.tables.network import NETWORK_AND_STORAGE_COLUMNS
+from decube.parts.orchestrator.apiserver.tables.pods import POD_COLUMNS, PRINTED_POD_DECODER
+from decube.parts.orchestrator.apiserver.tables.workloads import (
+    AUTOSCALER_COLUMNS,
+    WORKLOAD_COLUMNS,
+)
+from decube.parts.orchestrator.model.field_errors import shown
+from decube.parts.orchestrator.registry.custom.json_path import find_values
+from decube.parts.orchestrator.registry.storage.rows import decode
+from decube.parts.orchestrator.registry.storage.versions import EVENTS_GROUP, event_to_core
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+    from datetime import datetime
+
+    from decube.parts.orchestrator.apiserver.tables.columns import Cell
+    from decube.parts.orchestrator.model.custom_types import CustomType, PrinterColumn
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.store.types import KeyValue
+
+_COLUMNS_BY_RESOURCE: Final[Mapping[str, Sequence[Column]]] = {
+    "pods": POD_COLUMNS,
+    **WORKLOAD_COLUMNS,
+    **CLUSTER_COLUMNS,
+    **NETWORK_AND_STORAGE_COLUMNS,
+    **AUTOSCALER_COLUMNS,
+    **EXTENSION_COLUMNS,
+}
+_FULL_DECODER: Final = msgspec.json.Decoder()
+_PYTHON_TYPES: Final = {"integer": int, "number": float, "boolean": bool}
+
+
+def rows_to_table(
+    kind: ResourceKind,
+    rows: Iterable[KeyValue],
+    include: str,
+    now: datetime,
+) -> dict[str, Any]:
+    """Convert stored rows to a `Table`. `include` is the query parameter `includeObject`."""
+    columns = (
+        _custom_columns(kind.custom)
+        if kind.custom
+        else _COLUMNS_BY_RESOURCE.get(kind.group_resource, (NAME, AGE))
+    )
+    return table_of(columns, [_row(kind, columns, row, now, include) for row in rows])
+
+
+def table_of(columns: Sequence[Column], rows: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return a `Table` with the given columns and rendered rows."""
+    return {
+        "kind": "Table",
+        "apiVersion": "meta.k8s.io/v1",
+        "metadata": {},
+        "columnDefinitions": [column.definition() for column in columns],
+        "rows": rows,
+    }
+
+
+def _row(
+    kind: ResourceKind, columns: Sequence[Column], row: KeyValue, now: datetime, include: str
+) -> dict[str, Any]:
+    is_complete = include == "Object" or kind.group_resource != "pods"
+    decoder = _FULL_DECODER if is_complete else PRINTED_POD_DECODER
+    item = decode(kind, row.value, row.mod_revision, decoder)
+    printed = event_to_core(item) if kind.group == EVENTS_GROUP else item
+    table_row: dict[str, Any] = {"cells": [_safe_cell(column, printed, now) for column in columns]}
+    if include == "Object":
+        table_row["object"] = item
+    elif include != "None":
+        item["metadata"].pop("managedFields", None)
+        table_row["object"] = partial_object_metadata(item)
+    return table_row
+
+
+def _safe_cell(column: Column, item: Object, now: datetime) -> object:
+    try:
+        return column.cell(item, now)
+    except Exception:  # noqa: BLE001 - one malformed field must not fail the table
+        return "<invalid>"
+
+
+def partial_object_metadata(item: Object) -> Object:
+    """Return an object as `PartialObjectMetadata`."""
+    return {
+        "kind": "PartialObjectMetadata",
+        "apiVersion": "meta.k8s.io/v1",
+        "metadata": item["metadata"],
+    }
+
+
+def _custom_columns(custom: CustomType) -> Sequence[Column]:
+    """Return the columns of a custom resource: its `additionalPrinterColumns`, or else the age."""
+    if not custom.columns:
+        return (NAME, AGE)
+    return (NAME, *(_custom_column(column) for column in custom.columns))
+
+
+def _custom_column(column: PrinterColumn) -> Column:
+    description = f"Custom resource definition column (in JSONPath format): {column.json_path}"
+    return Column(
+        column.name,
+        _json_path_cell(column),
+        column.type,
+        is_wide=column.priority > 0,
+        format=column.format,
+        description=column.description or description,
+    )
+
+
+def _json_path_cell(column: PrinterColumn) -> Cell:
+    def cell(item: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
+        values = find_values(item, column.json_path)
+        return _cell_value(values[0], column.type, now) if values else None
+
+    return cell
+
+
+def _cell_value(value: Any, column_type: str, now: datetime) -> Any:  # noqa: ANN401 - any JSON
+    """Convert a value to its column's type, or return None if it has another type."""
+    if column_type == "string":
+        return value if isinstance(value, str) else shown(value)
+    if column_type == "date":
+        try:
+            return age_of(value, now) if isinstance(value, str) else None
+        except (ValueError, TypeError):
+            return "<invalid>"
+    python_type = _PYTHON_TYPES[column_type]
+    if python_type is bool or isinstance(value, bool):
+        return value if python_type is type(value) else None
+    return python_type(value) if isinstance(value, (int, float)) else None

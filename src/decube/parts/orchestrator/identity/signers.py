@@ -1,0 +1,116 @@
+"""Signs the client certificates of nodes, and of users with an approved CSR."""
+
+from __future__ import annotations
+
+import base64
+from datetime import timedelta
+from functools import cached_property
+from typing import TYPE_CHECKING, Final
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import serialization
+from cryptography.x509.oid import NameOID
+
+from decube.kit.certificate_authority import WRONG_TIME_ZONE, LeafRequest, Validity, certify
+from decube.kit.certificates import fingerprint_of, read_certificates, read_request
+from decube.kit.errors import Invalid
+from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.model.errors import bad_request
+from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
+from decube.parts.orchestrator.validation.certificate_requests import (
+    parse_client_csr,
+    requested_groups,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from datetime import datetime
+
+    from decube.kit.certificate_authority import Authority
+    from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
+
+_NODE_VALIDITY: Final = timedelta(days=90)
+_USER_VALIDITY_MAX: Final = timedelta(days=365)
+_USER_VALIDITY_MIN: Final = timedelta(minutes=10)
+_CLIENT_AUTH: Final = "client auth"
+_USAGES: Final = frozenset({_CLIENT_AUTH, "digital signature", "key encipherment"})
+
+
+class NodeCertificateSigner:
+    """Signs the client certificates of agents with the cluster's CA."""
+
+    def __init__(self, secret: str) -> None:
+        self._secret = secret
+
+    @property
+    def ca_pem(self) -> bytes:
+        """The CA certificate in PEM."""
+        return self._ca.certificate.public_bytes(serialization.Encoding.PEM)
+
+    @property
+    def ca_fingerprint(self) -> str:
+        """The fingerprint of the CA certificate, which is part of each join token."""
+        return fingerprint_of(self._ca.certificate)
+
+    def sign(self, node: str, request: str, now: datetime) -> str:
+        """Sign the key of a CSR as a node, ignoring the CSR's subject. Raises `StatusError`."""
+        try:
+            csr = read_request(request.encode())
+        except ValueError as error:
+            raise bad_request(str(error)) from error
+        leaf = LeafRequest(
+            f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
+        )
+        validity = Validity(now, _NODE_VALIDITY, WRONG_TIME_ZONE)
+        return certify(self._ca, leaf, validity, csr.public_key()).decode()
+
+    def is_same_node(self, node: str, request: str, previous: str) -> bool:
+        """Return whether a CSR has the same key as `previous`, an earlier certificate of a node."""
+        try:
+            certificate = read_certificates(previous.encode())[0]
+            certificate.verify_directly_issued_by(self._ca.certificate)
+            key = read_request(request.encode()).public_key()
+        except (InvalidSignature, ValueError, TypeError):
+            return False
+        names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        is_node = [name.value for name in names] == [f"{NODE_USER_PREFIX}{node}"]
+        return is_node and key == certificate.public_key()
+
+    @cached_property
+    def _ca(self) -> Authority:
+        return derive_ca(self._secret).signer()
+
+
+class UserCertificateSigner:
+    """The signer `kubernetes.io/kube-apiserver-client`. The CA is loaded on first use.
+
+    The CSR's subject names the user and the groups. `system:masters` is rejected, because RBAC
+    could not restrict such a certificate.
+    """
+
+    def __init__(self, load_ca: Callable[[], Authority]) -> None:
+        self._load_ca = load_ca
+
+    def sign(self, spec: CertificateSigningRequestSpec, now: datetime) -> str:
+        """Sign a CSR, and return the value for `status.certificate`. Raises `Invalid`."""
+        _validate_usages(spec.get("usages") or ())
+        csr = parse_client_csr(spec["request"])
+        names = csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        if not names:
+            raise Invalid("the certificate request has no common name")
+        leaf = LeafRequest(
+            str(names[0].value), (), server=False, client=True, groups=requested_groups(csr)
+        )
+        seconds = spec.get("expirationSeconds")
+        requested = _USER_VALIDITY_MAX if seconds is None else timedelta(seconds=seconds)
+        validity = Validity(now, min(max(requested, _USER_VALIDITY_MIN), _USER_VALIDITY_MAX))
+        signed = certify(self._load_ca(), leaf, validity, csr.public_key())
+        return base64.b64encode(signed).decode()
+
+
+def _validate_usages(usages: Sequence[str]) -> None:
+    for usage in usages:
+        if usage not in _USAGES:
+            raise Invalid(f"invalid usage for client certificate: {usage}")
+    if _CLIENT_AUTH not in usages:
+        raise Invalid(f"missing required usage for client certificate: {_CLIENT_AUTH}")

@@ -1,0 +1,74 @@
+"""An agent reads only what the pods of its node need."""
+
+from __future__ import annotations
+
+from tests.support.controllers import cluster
+
+from decube.access.users import User
+from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
+from decube.parts.orchestrator.apiserver.http.request_info import Target
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTACHMENTS,
+    kind_of,
+)
+
+SECRETS = kind_of("v1", "Secret")
+COMMON = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+
+
+def agent(node: str) -> User:
+    return User(name=f"system:node:{node}", groups=("system:nodes",), method="certificate")
+
+
+async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() -> None:
+    """A driver gets the Secrets that a volume names, which can be in any namespace."""
+    async with cluster() as running:
+        source = {
+            "driver": "disks.example.com",
+            "volumeHandle": "disk-1",
+            "nodeStageSecretRef": {"namespace": "storage", "name": "stage"},
+            "nodePublishSecretRef": {"namespace": "storage", "name": "publish"},
+            "controllerPublishSecretRef": {"namespace": "storage", "name": "controller"},
+        }
+        size = {"storage": "1Gi"}
+        volume = {"spec": {**COMMON, "capacity": size, "csi": source}}
+        await running.create(
+            PERSISTENT_VOLUMES, {"metadata": {"name": "disk", "namespace": ""}, **volume}
+        )
+        claim = {**COMMON, "resources": {"requests": size}, "volumeName": "disk"}
+        await running.create(
+            PERSISTENT_VOLUME_CLAIMS, {"metadata": {"name": "data"}, "spec": claim}
+        )
+        spec = {
+            "nodeName": "a",
+            "containers": [{"name": "main", "image": "any"}],
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+        }
+        await running.create(PODS, {"metadata": {"name": "web"}, "spec": spec})
+        await running.until(lambda: running.all(VOLUME_ATTACHMENTS), "the volume is attached")
+        attachment = running.all(VOLUME_ATTACHMENTS)[0]["metadata"]["name"]
+        access = NodeAuthorizer(running.feeds)
+
+        def allowed(node: str) -> list[str]:
+            targets = [
+                Target(SECRETS, "get", "storage", name)
+                for name in ("stage", "publish", "controller")
+            ]
+            targets += [
+                Target(VOLUME_ATTACHMENTS, verb, name=attachment) for verb in ("get", "update")
+            ]
+            return [
+                f"{one.verb} {one.kind.resource} {one.name}"
+                for one in targets
+                if access.allows(agent(node), one, {})
+            ]
+
+        assert allowed("a") == [
+            "get secrets stage",
+            "get secrets publish",
+            f"get volumeattachments {attachment}",
+        ]
+        assert allowed("b") == []

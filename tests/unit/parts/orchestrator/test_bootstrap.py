@@ -1,0 +1,44 @@
+"""Objects that clients expect exist from the start."""
+
+from __future__ import annotations
+
+from tests.support.reviewed_resources import VERSION, opened
+from tests.support.stores import embedded
+
+from decube.kit.clock import ManualClock
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.bootstrap import create_system_objects
+from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Registry
+
+
+async def test_the_range_of_service_addresses_is_shown() -> None:
+    """The ServiceCIDR `kubernetes` was missing, so clients did not know the range."""
+    kind = kind_of("networking.k8s.io/v1", "ServiceCIDR")
+    async with embedded() as store:
+        resources = Registry(store, ManualClock(), RandomIds())
+        await create_system_objects(resources, store)
+        first = await resources.get(kind, "", "kubernetes")
+        await create_system_objects(resources, store)
+        assert await resources.get(kind, "", "kubernetes") == first
+    assert first["spec"] == {"cidrs": ["10.96.0.0/12"]}
+    assert [one["status"] for one in first["status"]["conditions"]] == ["True"]
+
+
+async def test_admission_does_not_keep_a_server_from_leading() -> None:
+    """After a restart, a webhook for Services that was down kept all controllers from running."""
+    rule = {name: ["*"] for name in ("apiGroups", "apiVersions", "operations", "resources")}
+    specs = {
+        "ValidatingAdmissionPolicy": {
+            "matchConstraints": {"resourceRules": [rule]},
+            "validations": [{"expression": "false", "reason": "Forbidden"}],
+        },
+        "ValidatingAdmissionPolicyBinding": {"policyName": "none", "validationActions": ["Deny"]},
+    }
+    async with opened() as resources, embedded() as store:
+        await create_system_objects(resources, store)
+        for kind, spec in specs.items():
+            item = {"metadata": {"name": "none"}, "spec": spec}
+            await resources.create(kind_of(VERSION, kind), item, WriteOptions())
+        await create_system_objects(resources, store)
