@@ -1,1 +1,1 @@
-"""Assembles and runs the process of `decube up` from the enabled parts."""
+"""The server process of `decube up`: opens the store, builds the enabled parts, and runs them."""

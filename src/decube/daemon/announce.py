@@ -33,8 +33,8 @@ def log_warnings(
             " set replication.role to primary if it has standbys, or if another server replaced it",
             setting="replication.role",
         )
-    for warned in warnings_about(loaded, is_access_controlled=is_access_controlled):
-        _log.warning(warned.text, **warned.fields)
+    for warning in warnings_about(loaded, is_access_controlled=is_access_controlled):
+        _log.warning(warning.text, **warning.fields)
 
 
 def report_ready(info: NodeInfo, settings: Settings, data_directory: Path, store: str) -> None:
@@ -72,7 +72,7 @@ def log_stopping() -> None:
 
 
 def first_command(info: NodeInfo, settings: Settings) -> str:
-    """Return a command to try. With TLS it names files of the client, which are not known here."""
+    """Return a command to try. With TLS it has placeholders for the client's files."""
     if info.address:
         return f"curl{_client_files(settings, 'rest')} {with_scheme(info.address)}/health"
     files = _client_files(settings, "etcd")
@@ -80,9 +80,9 @@ def first_command(info: NodeInfo, settings: Settings) -> str:
 
 
 def _client_files(settings: Settings, name: ListenerName) -> str:
-    """Return the options for certificates, which are the same for curl and etcdctl."""
+    """Return the TLS options of a client, which are the same for curl and etcdctl."""
     tls = tls_of(settings, name)
     if tls is None:
         return ""
-    own = " --cert CLIENT.pem --key CLIENT.key" if tls.client_auth == "require" else ""
-    return f" --cacert CA.pem{own}"
+    client_pair = " --cert CLIENT.pem --key CLIENT.key" if tls.client_auth == "require" else ""
+    return f" --cacert CA.pem{client_pair}"

@@ -78,14 +78,14 @@ _DAY_S = 24 * 60 * 60
 
 
 class Application(NamedTuple):
-    """Everything above the store. `tasks` are to be started once the APIs are open."""
+    """Everything above the store. Start `tasks` once the listeners are open."""
 
     parts: tuple[Part, ...]
     tasks: tuple[Task, ...]
     access: AccessControl
 
     async def wait_until_ready(self, stop: asyncio.Event) -> None:
-        """Return when clients can use all parts, after a limited time, or at a `stop`."""
+        """Wait until all parts are ready, for a limited time, or until `stop` is set."""
         ready = asyncio.gather(*(part.wait_until_ready() for part in self.parts))
         stopped = asyncio.ensure_future(stop.wait())
         await asyncio.wait((ready, stopped), return_when=asyncio.FIRST_COMPLETED)
@@ -94,22 +94,22 @@ class Application(NamedTuple):
         await asyncio.gather(ready, stopped, return_exceptions=True)
 
     async def close(self) -> None:
-        """End requests that wait for a part's own work."""
+        """End requests that wait for the background work of a part."""
         await asyncio.gather(*(part.close() for part in self.parts))
 
 
 async def open_application(
-    facts: NodeState,
+    node: NodeState,
     backend: Backend,
     listeners: Listeners,
     certificates: Certificates,
     data_directory: Path,
 ) -> Application:
-    """Make the parts and serve their APIs. REST does not wait for gRPC's imports."""
-    settings = facts.settings
+    """Create the parts and open their listeners. REST does not wait for gRPC's imports."""
+    settings = node.settings
     _configure_logs(settings.logging, backend)
     quota_bytes = settings.etcd.quota_backend_bytes
-    metrics = node_metrics(backend.statistics, facts, data_directory, quota_bytes=quota_bytes)
+    metrics = node_metrics(backend.statistics, node, data_directory, quota_bytes=quota_bytes)
     store = MeteredStore(backend.store, metrics)
     unreadable = UnreadableRows(metrics)
     access = AccessControl(
@@ -117,32 +117,32 @@ async def open_application(
         backend.own,
         unreadable,
         settings.access,
-        lambda: _audit_log(settings.access.audit, data_directory, metrics),
+        lambda: _open_audit_log(settings.access.audit, data_directory, metrics),
         is_standby=backend.is_standby,
     )
-    kept = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
-    await _open_access(access, facts, backend)
-    keys = await open_keyring(facts, backend, data_directory)
+    kept_access = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
+    await _open_access(access, node, backend)
+    keys = await open_keyring(node, backend, data_directory)
     mode = GuardedMode(
         access, store, backend.own, settings, OwnerToken(*ensure_token(data_directory))
     )
     recovery = await open_recovery(
         settings, backend, store, keys.keyring.kubernetes, data_directory
     )
-    common = _Common(
-        store, unreadable, data_directory, metrics, kept, access, keys.keyring, recovery
+    dependencies = _PartDependencies(
+        store, unreadable, data_directory, metrics, kept_access, access, keys.keyring, recovery
     )
     real_pods = RealPods(access, is_open=settings.access.insecure_open_routes)
     parts: tuple[Part, ...] = (
-        *_parts(facts, backend, common, real_pods),
+        *_core_parts(node, backend, dependencies, real_pods),
         AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
         LocalAccessPart(access, mode.owner),
     )
     if settings.jobs.enabled:
-        parts += await _jobs(facts, common)
+        parts += await _jobs_parts(node, dependencies)
     orchestrator = None
     if settings.orchestrator.enabled:
-        orchestrator = await _orchestrator(facts, common)
+        orchestrator = await _create_orchestrator(node, dependencies)
         orchestrator.part.api.metrics.register_with(metrics)
         metrics.register(orchestrator.part.health)
         real_pods.writer = orchestrator.part.flat_pods
@@ -150,7 +150,7 @@ async def open_application(
     if settings.api.rest.enabled:
         web_sessions = WebSessions(SystemClock(), RandomIds())
         parts += await web_parts(
-            facts, backend, WebDependencies(store, metrics, access), web_sessions
+            node, backend, WebDependencies(store, metrics, access), web_sessions
         )
         await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:
@@ -159,23 +159,51 @@ async def open_application(
     if orchestrator is not None:
         await listeners.open_kubernetes(orchestrator)
     tasks = [task for part in parts for task in part.tasks()]
-    tasks += _tasks(facts, certificates, orchestrator, metrics)
-    tasks += _store_tasks(facts, backend, common, orchestrator)
-    tasks.append(Task("health", HealthSocket(data_directory, facts).run))
+    tasks += _process_tasks(node, certificates, orchestrator, metrics)
+    tasks += _store_tasks(node, backend, dependencies, orchestrator)
+    tasks.append(Task("health", HealthSocket(data_directory, node).run))
     tasks += [Task("access", access.run), Task("keyring", keys.run)]
     return Application(parts, tuple(tasks), access)
 
 
-async def _open_access(access: AccessControl, facts: NodeState, backend: Backend) -> None:
+class WebDependencies(NamedTuple):
+    """The data sources of the web page, and its access control."""
+
+    store: Store
+    metrics: CollectorRegistry
+    access: AccessControl
+
+
+async def web_parts(
+    node: NodeState, backend: Backend, web: WebDependencies, sessions: WebSessions
+) -> tuple[Part, ...]:
+    """Return the parts that only the web page needs."""
+    settings, clock = node.settings, SystemClock()
+    clusters = KnownClusters(node.cluster, settings.api.rest.cluster_managers, clock)
+    live = LiveUpdates(
+        web.store,
+        node,
+        web.metrics,
+        clock,
+        statistics=backend.statistics,
+        quota_bytes=settings.etcd.quota_backend_bytes,
+        external_changes={"clusters": clusters.changes},
+        polled_values={"replication": lambda: _replication_summary(node)},
+    )
+    sign_ins = await _create_sign_ins(settings.access.authentication_file, web.access, sessions)
+    return EtcdClustersPart(clusters), WebPart(live, sessions, web.access, sign_ins)
+
+
+async def _open_access(access: AccessControl, node: NodeState, backend: Backend) -> None:
     await access.open()
-    facts.part_problems.append(access.problem)
+    node.part_problems.append(access.problem)
     if not access.is_on and not backend.is_standby():
         with suppress(Exhausted):  # a server on a full etcd must start
             await mark_planted_tokens(backend.own, backend.write_anyway or backend.own.txn)
 
 
-class _Common(NamedTuple):
-    """What several parts use."""
+class _PartDependencies(NamedTuple):
+    """The dependencies that several parts share."""
 
     store: Store
     unreadable: UnreadableRows
@@ -187,16 +215,16 @@ class _Common(NamedTuple):
     recovery: ServerRecovery
 
 
-def _parts(
-    facts: NodeState, backend: Backend, common: _Common, real_pods: RealPods
+def _core_parts(
+    node: NodeState, backend: Backend, dependencies: _PartDependencies, real_pods: RealPods
 ) -> tuple[Part, ...]:
-    store, unreadable, data_directory, metrics, access, guard, keyring, recovery = common
+    store, unreadable, data_directory, metrics, access, guard, keyring, recovery = dependencies
     keys = SnapshotKeys(keyring)
-    settings, replication = facts.settings, backend.replication
+    settings, replication = node.settings, backend.replication
     resources = {kind.resource: kind.scope() for kind in (PODS, LEASES)}
     maintenance = MaintenancePart(store, resources, metrics)
-    if backend.troubles is not None:
-        maintenance.add_troubles(backend.troubles, facts.alarm)
+    if backend.store_errors is not None:
+        maintenance.add_monitor(backend.store_errors, node.alarm)
     if settings.store.backend in ("embedded", "tikv"):
         retention_s = settings.etcd.auto_compaction_retention.seconds
         maintenance.add_compaction(backend.own, retention_s)
@@ -210,28 +238,28 @@ def _parts(
             keys=keys,
             recovery=recovery,
             check_role=replication.check_restores if replication is not None else any_role,
-            is_leader=lambda: facts.leadership.is_leader,
+            is_leader=lambda: node.leadership.is_leader,
         ),
     )
     return (
-        NodePart(facts, metrics),
+        NodePart(node, metrics),
         PodsPart(store, unreadable, real_pods),
         LeasesPart(store, unreadable),
         snapshots,
-        ReplicationPart(store, replication, facts, metrics),
+        ReplicationPart(store, replication, node, metrics),
         maintenance,
         KeysPart(store, guard),
     )
 
 
-def _tasks(
-    facts: NodeState,
+def _process_tasks(
+    node: NodeState,
     certificates: Certificates,
     orchestrator: Orchestrator | None,
     metrics: CollectorRegistry,
 ) -> list[Task]:
-    """Return the tasks of the process itself."""
-    settings = facts.settings
+    """Return the tasks of the process itself: the watchdog, and certificate reloads."""
+    settings = node.settings
     tasks = []
     if interval_s := watchdog_interval_s():
         tasks.append(Task("watchdog", lambda: ping_watchdog(interval_s)))
@@ -248,14 +276,17 @@ def _tasks(
 
 
 def _store_tasks(
-    facts: NodeState, backend: Backend, common: _Common, orchestrator: Orchestrator | None
+    node: NodeState,
+    backend: Backend,
+    dependencies: _PartDependencies,
+    orchestrator: Orchestrator | None,
 ) -> list[Task]:
-    """Return the tasks that depend on the kind of store."""
-    settings, store = facts.settings, common.store
-    tasks = common.recovery.tasks(lambda: common.guard.is_on)
+    """Return the tasks that depend on the store backend, such as leader election."""
+    settings, store = node.settings, dependencies.store
+    tasks = dependencies.recovery.tasks(lambda: dependencies.guard.is_on)
     if settings.store.backend != "embedded":
         work = () if orchestrator is None else (orchestrator.lead_on_shared_store,)
-        tasks.append(_leadership(settings, facts, store, work))
+        tasks.append(_leader_election_task(settings, node, store, work))
         tasks += () if orchestrator is None else orchestrator.shared_store_tasks(store)
     elif orchestrator is not None:
         tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
@@ -265,111 +296,87 @@ def _store_tasks(
     return tasks
 
 
-async def _jobs(facts: NodeState, common: _Common) -> tuple[Part, ...]:
+async def _jobs_parts(node: NodeState, dependencies: _PartDependencies) -> tuple[Part, ...]:
     await asyncio.to_thread(importlib.import_module, "decube.parts.jobs.part")
-    from decube.parts.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - by the thread
+    from decube.parts.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - preloaded
 
     needs = JobsNeeds(
-        store=common.recovery.gate,
-        unreadable=common.unreadable,
-        settings=facts.settings,
-        data_directory=common.data_directory,
-        metrics=common.metrics,
-        guard=common.guard,
-        keyring=common.keyring,
-        is_leader=lambda: facts.leadership.is_leader,
+        store=dependencies.recovery.gate,
+        unreadable=dependencies.unreadable,
+        settings=node.settings,
+        data_directory=dependencies.data_directory,
+        metrics=dependencies.metrics,
+        guard=dependencies.guard,
+        keyring=dependencies.keyring,
+        is_leader=lambda: node.leadership.is_leader,
     )
     return jobs_parts(needs)
 
 
-async def _orchestrator(facts: NodeState, common: _Common) -> Orchestrator:
+async def _create_orchestrator(node: NodeState, dependencies: _PartDependencies) -> Orchestrator:
     await asyncio.to_thread(importlib.import_module, "decube.daemon.orchestrator")
-    from decube.access.planted_grants import remove_planted_grants  # noqa: PLC0415 - only now
-    from decube.daemon.orchestrator import Orchestrator  # noqa: PLC0415 - by the thread
+    from decube.access.planted_grants import remove_planted_grants  # noqa: PLC0415 - rarely needed
+    from decube.daemon.orchestrator import Orchestrator  # noqa: PLC0415 - preloaded
 
-    store, access = common.recovery.gate, common.guard
-    is_trusted = access.is_on or facts.settings.access.insecure_open_routes
+    store, access = dependencies.recovery.gate, dependencies.guard
+    is_trusted = access.is_on or node.settings.access.insecure_open_routes
     if not is_trusted and not access.is_standby():
         await remove_planted_grants(store)
-    return Orchestrator(facts, store, access, common.data_directory, common.keyring)
+    return Orchestrator(node, store, access, dependencies.data_directory, dependencies.keyring)
 
 
-def _audit_log(wanted: AuditSettings, data_directory: Path, metrics: CollectorRegistry) -> AuditLog:
+def _open_audit_log(
+    config: AuditSettings, data_directory: Path, metrics: CollectorRegistry
+) -> AuditLog:
     from decube.access.audit.opening import open_audit_log  # noqa: PLC0415 - only if it is on
 
-    return open_audit_log(wanted, data_directory, metrics)
+    return open_audit_log(config, data_directory, metrics)
 
 
-def _leadership(
-    settings: Settings, facts: NodeState, store: Store, work: tuple[LeaderWork, ...]
+def _leader_election_task(
+    settings: Settings, node: NodeState, store: Store, work: tuple[LeaderWork, ...]
 ) -> Task:
     leadership = Leadership(
         store,
-        Candidate(settings.node.id, facts.rest_address),
+        Candidate(settings.node.id, node.rest_address),
         ttl_s=settings.store.leader_ttl.seconds,
         work=work,
     )
-    facts.leadership = leadership
+    node.leadership = leadership
     return Task("leadership", leadership.run)
 
 
-def _configure_logs(wanted: LoggingSettings, backend: Backend) -> None:
+def _configure_logs(config: LoggingSettings, backend: Backend) -> None:
     rotation = Rotation(
-        max_size_bytes=wanted.max_size << 20,
-        backups_max=wanted.max_backups,
-        age_s_max=wanted.max_age * _DAY_S,
+        max_size_bytes=config.max_size << 20,
+        backups_max=config.max_backups,
+        age_s_max=config.max_age * _DAY_S,
     )
     logging.configure(
-        level=wanted.level, form=wanted.format, output=wanted.output, rotation=rotation
+        level=config.level, form=config.format, output=config.output, rotation=rotation
     )
     if backend.logs is not None:
         backend.logs.connect()
 
 
-class WebDependencies(NamedTuple):
-    """What the page shows, and who may see it."""
-
-    store: Store
-    metrics: CollectorRegistry
-    access: AccessControl
-
-
-async def web_parts(
-    facts: NodeState, backend: Backend, shown: WebDependencies, sessions: WebSessions
-) -> tuple[Part, ...]:
-    """Return the parts."""
-    settings, clock = facts.settings, SystemClock()
-    clusters = KnownClusters(facts.cluster, settings.api.rest.cluster_managers, clock)
-    live = LiveUpdates(
-        shown.store,
-        facts,
-        shown.metrics,
-        clock,
-        statistics=backend.statistics,
-        quota_bytes=settings.etcd.quota_backend_bytes,
-        others={"clusters": clusters.changes},
-        looks={"replication": lambda: _replication(facts)},
-    )
-    sign_ins = await _sign_ins(settings.access.authentication_file, shown.access, sessions)
-    return EtcdClustersPart(clusters), WebPart(live, sessions, shown.access, sign_ins)
-
-
-def _replication(facts: NodeState) -> object:
-    """Return what the page shows of replication. Heartbeats alone are not a change."""
-    state = NOT_REPLICATED if facts.replication is None else facts.replication.look()
+def _replication_summary(node: NodeState) -> object:
+    """Return the replication state without heartbeats, which must not count as changes."""
+    state = NOT_REPLICATED if node.replication is None else node.replication.current_state()
     peers = tuple(replace(peer, last_heartbeat=0) for peer in state.peers)
     return replace(state, peers=peers, primary=None, copied_at=0)
 
 
-async def _sign_ins(file: str, access: AccessControl, sessions: WebSessions) -> SignIns | None:
-    """Return the sign-ins at identity providers, None without a file that names them."""
+async def _create_sign_ins(
+    file: str, access: AccessControl, sessions: WebSessions
+) -> SignIns | None:
+    """Return the OIDC sign-in, or None without `access.authentication_file`."""
     if not file:
         return None
     await asyncio.to_thread(importlib.import_module, "decube.parts.web.sign_ins")
-    from decube.access.authentication.issuers.configuration import (  # noqa: PLC0415 - by the thread
+    from decube.access.authentication.issuers.configuration import (  # noqa: PLC0415 - preloaded
         read_configuration,
     )
-    from decube.parts.web.sign_ins import SignIns  # noqa: PLC0415 - by the thread
+    from decube.parts.web.sign_ins import SignIns  # noqa: PLC0415 - preloaded
 
     return SignIns(
         read_configuration(Path(file)),

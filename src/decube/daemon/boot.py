@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from decube.daemon.backends.backend import Backend
     from decube.daemon.data_directory import DataDirectory
 
-_SMALL_STORE_S = 0.25
-_GARBAGE = (5_000, 20, 20)
+_IMPORT_DELAY_S_MAX = 0.25
+_GC_THRESHOLDS = (5_000, 20, 20)
 
 
 async def run_server(
@@ -46,24 +46,22 @@ async def run_server(
     exception group.
     """
     settings = loaded.settings
-    facts = NodeState(settings)
+    node = NodeState(settings)
     certificates = read_certificates(settings, SystemClock().now())
-    _check_snapshots(settings.snapshot, directory.path)
+    _validate_snapshot_settings(settings.snapshot, directory.path)
     async with AsyncExitStack() as resources:
-        listeners = Listeners(settings, facts, certificates, directory.path)
+        listeners = Listeners(settings, node, certificates, directory.path)
         opened = asyncio.Event()
         importing = asyncio.create_task(_import_after(opened), name="import-application")
         resources.callback(importing.cancel)
-        backend = await open_backend(directory, listeners, facts, resources)
+        backend = await open_backend(directory, listeners, node, resources)
         opened.set()
         await importing
-        from decube.daemon.announce import log_warnings  # noqa: PLC0415 - by the thread
-        from decube.daemon.application import open_application  # noqa: PLC0415 - by the thread
-        from decube.kit.supervision import run_supervised  # noqa: PLC0415 - by the thread
+        from decube.daemon.announce import log_warnings  # noqa: PLC0415 - preloaded
+        from decube.daemon.application import open_application  # noqa: PLC0415 - preloaded
+        from decube.kit.supervision import run_supervised  # noqa: PLC0415 - preloaded
 
-        application = await open_application(
-            facts, backend, listeners, certificates, directory.path
-        )
+        application = await open_application(node, backend, listeners, certificates, directory.path)
         # Last, so that the audit log has all requests.
         resources.push_async_callback(application.access.close)
         resources.push_async_callback(application.close)
@@ -74,12 +72,12 @@ async def run_server(
                 tasks.create_task(run_supervised(task), name=task.name)
                 for task in application.tasks
             ]
-            is_controlled = application.access.is_on
+            is_access_controlled = application.access.is_on
             log_warnings(
-                loaded, was_primary=backend.was_primary, is_access_controlled=is_controlled
+                loaded, was_primary=backend.was_primary, is_access_controlled=is_access_controlled
             )
             await application.wait_until_ready(stop)
-            await _announce_ready(loaded, directory, facts, backend)
+            await _announce_ready(loaded, directory, node, backend)
             ready.set()
             await stop.wait()
             _announce_stopping()
@@ -89,14 +87,14 @@ async def run_server(
             await asyncio.gather(application.close(), listeners.drain())
 
 
-def _check_snapshots(wanted: SnapshotSettings, data_directory: Path) -> None:
-    """Refuse a wrong location or key before any client is served."""
-    if not wanted.has_location_or_keys:
+def _validate_snapshot_settings(snapshots: SnapshotSettings, data_directory: Path) -> None:
+    """Reject an invalid snapshot location or key before any client is served."""
+    if not snapshots.has_location_or_keys:
         return  # saves the import
     import_structlog()
     from decube.parts.snapshots.locations import open_configured_location  # noqa: PLC0415 - see above
 
-    open_configured_location(wanted, data_directory)
+    open_configured_location(snapshots, data_directory)
 
 
 async def _import_after(opened: asyncio.Event) -> None:
@@ -106,7 +104,7 @@ async def _import_after(opened: asyncio.Event) -> None:
     recovers for a while without the interpreter.
     """
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_SMALL_STORE_S):
+        async with asyncio.timeout(_IMPORT_DELAY_S_MAX):
             await opened.wait()
     await asyncio.to_thread(_import_application)
 
@@ -118,18 +116,18 @@ def _import_application() -> None:
 
 
 def _announce_stopping() -> None:
-    from decube.daemon.announce import log_stopping  # noqa: PLC0415 - imported by the thread
+    from decube.daemon.announce import log_stopping  # noqa: PLC0415 - preloaded
 
     log_stopping()
 
 
 async def _announce_ready(
-    loaded: Loaded, directory: DataDirectory, facts: NodeState, backend: Backend
+    loaded: Loaded, directory: DataDirectory, node: NodeState, backend: Backend
 ) -> None:
     """Report that the server is ready: in the log, in a file, and to the service manager."""
-    from decube.daemon.announce import report_ready  # noqa: PLC0415 - by the thread
+    from decube.daemon.announce import report_ready  # noqa: PLC0415 - preloaded
 
-    info = facts.node_info()
+    info = node.node_info()
     directory.publish(
         {
             "pid": os.getpid(),
@@ -141,8 +139,8 @@ async def _announce_ready(
         }
     )
     settle()
-    # Each decoded object has hundreds of parts, so the usual 700 would mean one for each request.
-    gc.set_threshold(*_GARBAGE)
+    # A decoded object has hundreds of containers: the default of 700 would collect on each request.
+    gc.set_threshold(*_GC_THRESHOLDS)
     gc.enable()
     report_ready(info, loaded.settings, directory.path, (await backend.store.status()).backend)
     notify(f"READY=1\nMAINPID={os.getpid()}")

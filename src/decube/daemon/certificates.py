@@ -29,7 +29,7 @@ class Certificates:
 
     @property
     def by_listener(self) -> Mapping[ListenerName, ServerCertificate]:
-        """All of them."""
+        """All certificates, by listener name."""
         return self._by_listener
 
     def of(self, name: ListenerName) -> ServerCertificate | None:
@@ -38,31 +38,31 @@ class Certificates:
 
 
 def read_certificates(settings: Settings, now: datetime) -> Certificates:
-    """Read and check the files of all listeners that will be opened. Raises `StartFailure`."""
+    """Load and validate the certificates of all enabled listeners. Raises `StartFailure`."""
     if not settings.security.tls_enabled:
         return Certificates({})
     from decube.serving.certificate import ServerCertificate  # noqa: PLC0415 - TLS only
 
-    off = listeners_without_files(settings)
+    without_files = listeners_without_files(settings)
     shared: dict[ListenerTls, ServerCertificate] = {}
     by_listener: dict[ListenerName, ServerCertificate] = {}
     for name in LISTENERS:
         tls = tls_of(settings, name)
-        if tls is None or name in off:
+        if tls is None or name in without_files:
             continue
         try:
             if tls not in shared:
                 shared[tls] = ServerCertificate(tls, now)
             if name == "peer" or (name == "etcd" and settings.store.backend == "tikv"):
-                _check_calls(shared[tls])
+                _validate_client_usage(shared[tls])
         except Invalid as error:
             raise certificate_failure(error) from error
         by_listener[name] = shared[tls]
     return Certificates(by_listener)
 
 
-def _check_calls(certificate: ServerCertificate) -> None:
-    """Refuse a certificate that the peers would refuse, because it is not for clients."""
+def _validate_client_usage(certificate: ServerCertificate) -> None:
+    """Reject a certificate without client authentication usage, which peers require."""
     tls = certificate.tls
     if tls.client_auth == "require" and not certificate.material.leaf.calls:
         raise Invalid(
@@ -74,7 +74,7 @@ def _check_calls(certificate: ServerCertificate) -> None:
 
 
 def core_tls(settings: Settings, name: ListenerName) -> CoreTls | None:
-    """Return the TLS options of a listener in the core, which reads the files itself."""
+    """Return the TLS options of a listener in the Rust core, which reads the files itself."""
     tls = tls_of(settings, name)
     if tls is None:
         return None
@@ -91,7 +91,7 @@ def core_tls(settings: Settings, name: ListenerName) -> CoreTls | None:
 
 
 def certificate_failure(error: Invalid) -> StartFailure:
-    """Return the error of the start for a refused certificate."""
+    """Return the `StartFailure` for an invalid certificate."""
     return StartFailure(
         error.message,
         ExitCode.CERTIFICATE_UNUSABLE,

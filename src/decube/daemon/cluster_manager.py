@@ -28,7 +28,7 @@ _log = structlog.get_logger("decube.cluster")
 
 
 def run_manager(file: ClusterFile, *, log_level: str) -> int:
-    """Run a manager until a signal. Raises `DecubeError` if it cannot start or go on."""
+    """Run a manager until a signal. Raises `DecubeError` if it fails."""
     return_large_blocks()
     logging.configure(level=log_level, form="auto", output="stderr")
     if keys := keys_without_effect(file):

@@ -1,4 +1,4 @@
-"""The data directory: its place, and the lock that reserves it for one process.
+"""The data directory: its path, and the lock that reserves it for one process.
 
 It contains, next to the store's own files:
 
@@ -33,13 +33,13 @@ LOCK_FILE: Final = "decube.lock"
 NODE_FILE: Final = "node.json"
 
 _PRIVATE: Final = 0o700
-_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
+_DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 _NO_LOCKS: Final = (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 _HINT_LOCKS: Final = (
     "use a local disk or NFS 4; for NFS 3, run rpc.statd on this machine, or mount with "
     "local_lock=flock if no other machine uses the directory"
 )
-_HINT_ROOM: Final = "free space on that disk, or enlarge it; the data stays as it is"
+_HINT_DISK_FULL: Final = "free space on that disk, or enlarge it; the data stays as it is"
 _HINT_OWNER: Final = (
     "give this user write permission, or run the server as the owner; only a new store may use "
     "another --data-dir"
@@ -80,11 +80,11 @@ class DataDirectory:
 
     def __enter__(self) -> Self:
         """Create the directory if it is missing, and lock it. Raises `StartFailure`."""
-        absent = [path for path in (self.path, *self.path.parents) if not path.exists()]
+        missing = [path for path in (self.path, *self.path.parents) if not path.exists()]
         try:
             self.path.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
-            self._created = absent
-            self._lock = _locked(self.path)
+            self._created = missing
+            self._lock = _acquire_lock(self.path)
         except OSError as error:
             self._remove_created()
             raise directory_failure(self.path, error) from error
@@ -97,7 +97,7 @@ class DataDirectory:
 
     def __exit__(
         self,
-        kind: type[BaseException] | None,
+        error_type: type[BaseException] | None,
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
@@ -109,13 +109,13 @@ class DataDirectory:
             os.close(self._lock)
             self._lock = None
 
-    def publish(self, facts: Mapping[str, object]) -> None:
-        """Write `node.json` in one step, so that readers never see a part of it."""
-        whole = self.path / NODE_FILE
-        partial = whole.with_suffix(".partial")
+    def publish(self, node_info: Mapping[str, object]) -> None:
+        """Write `node.json` atomically."""
+        path = self.path / NODE_FILE
+        partial = path.with_suffix(".partial")
         try:
-            partial.write_text(json.dumps(facts, indent=2) + "\n", encoding="utf-8")
-            partial.replace(whole)
+            partial.write_text(json.dumps(node_info, indent=2) + "\n", encoding="utf-8")
+            partial.replace(path)
         except OSError as error:
             raise directory_failure(self.path, error) from error
 
@@ -128,8 +128,8 @@ class DataDirectory:
                 path.rmdir()
 
 
-def _locked(directory: Path) -> int:
-    """Return the descriptor of the locked file. Raises `OSError` and `StartFailure`."""
+def _acquire_lock(directory: Path) -> int:
+    """Lock the directory and return the file descriptor. Raises `OSError`, `StartFailure`."""
     path = directory / LOCK_FILE
     while True:
         lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -147,7 +147,7 @@ def _locked(directory: Path) -> int:
         except OSError as error:
             os.close(lock)
             if error.errno in _NO_LOCKS:
-                raise _without_locks(directory, error) from error
+                raise _no_locks_failure(directory, error) from error
             raise
         os.close(lock)
 
@@ -161,7 +161,7 @@ def in_use_failure(path: Path | str, pid: object) -> StartFailure:
     )
 
 
-def _without_locks(path: Path, error: OSError) -> StartFailure:
+def _no_locks_failure(path: Path, error: OSError) -> StartFailure:
     return StartFailure(
         f"cannot lock the data directory {path}: its file system has no lock service "
         f"({system_reason(error)})",
@@ -171,7 +171,7 @@ def _without_locks(path: Path, error: OSError) -> StartFailure:
 
 
 def directory_failure(path: Path | str, error: OSError) -> StartFailure:
-    """Return the error for a directory that cannot be used, with the reason."""
+    """Return the `StartFailure` for an `OSError` in the data directory."""
     reason = system_reason(error)
     if isinstance(error, FileExistsError | NotADirectoryError):
         return StartFailure(
@@ -179,7 +179,7 @@ def directory_failure(path: Path | str, error: OSError) -> StartFailure:
             ExitCode.DATA_DIRECTORY_NOT_WRITABLE,
             hint="--data-dir or node.data_dir must name a directory; a missing one is created",
         )
-    if error.errno in _NO_ROOM:
+    if error.errno in _DISK_FULL:
         return disk_full_failure(f"{path}: {reason}")
     return not_writable_failure(f"{path}: {reason}")
 
@@ -187,7 +187,7 @@ def directory_failure(path: Path | str, error: OSError) -> StartFailure:
 def disk_full_failure(reason: str) -> StartFailure:
     """Return the error for a full disk."""
     return StartFailure(
-        f"no room in the data directory {reason}", ExitCode.DISK_FULL, hint=_HINT_ROOM
+        f"no room in the data directory {reason}", ExitCode.DISK_FULL, hint=_HINT_DISK_FULL
     )
 
 

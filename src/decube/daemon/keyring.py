@@ -1,9 +1,8 @@
 """Opens the keyring when a server starts, and keeps it current while the server runs.
 
-A server whose secret does not fit the store does not start. One that is already running becomes
-unhealthy instead, and recovers when the secret is copied to its file: stopping would take a member
-of an etcd cluster with it. A standby that never had a fitting secret stops, because it could not
-take over.
+A server whose cluster secret does not match the store does not start. A running server becomes
+unhealthy instead, and recovers when the secret is copied to its file: exiting would also stop its
+etcd member. A standby that never had a matching secret exits, because it could not take over.
 """
 
 from __future__ import annotations
@@ -37,25 +36,25 @@ if TYPE_CHECKING:
 _INTERVAL_S: Final = 1.0
 _ROTATION_WAIT_S_MAX: Final = 5.0
 _IDENTITY_WAIT_S_MAX: Final = 45.0
-_STANDBY_PAUSE_S: Final = 0.25
+_STANDBY_POLL_S: Final = 0.25
 _LOCATION_S_MAX: Final = 5.0
 _OTHER_USERS: Final = 0o007
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.keyring")
 
 
-async def open_keyring(facts: NodeState, backend: Backend, data_directory: Path) -> ServerKeyring:
+async def open_keyring(node: NodeState, backend: Backend, data_directory: Path) -> ServerKeyring:
     """Unlock the keyring, and tie health and promotions to it. Raises like `ServerKeyring.open`."""
-    opened = ServerKeyring(facts.settings, backend, data_directory)
-    await opened.open()
-    facts.keyring_problem = opened.problem
+    keyring = ServerKeyring(node.settings, backend, data_directory)
+    await keyring.open()
+    node.keyring_problem = keyring.problem
     if backend.replication is not None:
-        backend.replication.promoting = opened.promoting
-    return opened
+        backend.replication.promoting = keyring.promoting
+    return keyring
 
 
 class ServerKeyring:
-    """The keyring of a server, with its life cycle."""
+    """Unlocks the keyring at startup, and refreshes it while the server runs."""
 
     def __init__(self, settings: Settings, backend: Backend, data_directory: Path) -> None:
         self._settings = settings
@@ -73,12 +72,12 @@ class ServerKeyring:
         self.keyring = Keyring(backend.own, self._write, self._sources, options)
 
     def problem(self) -> str:
-        """Return why this server's secret does not fit the store, or ""."""
+        """Return why this server's secret does not match the store, or ""."""
         return self._problem
 
     async def open(self) -> None:
         """Unlock the keyring. Raises `StartFailure`, `Invalid`, and what the store raises."""
-        self._check_files()
+        self._validate_secret_files()
         try:
             if self._backend.replication is not None and self._backend.is_standby():
                 await self._wait_for_primary(self._backend.replication)
@@ -89,7 +88,7 @@ class ServerKeyring:
             raise _start_failure(error) from error
         except Exhausted as error:
             # A full store must start, so that space can be freed. `run` tries again.
-            self._report(error)
+            self._report_problem(error)
         except Invalid as error:
             if error.field != "orchestrator.secret_key_file":
                 raise
@@ -98,20 +97,20 @@ class ServerKeyring:
 
     @asynccontextmanager
     async def promoting(self) -> AsyncIterator[None]:
-        """Reject a promotion unless the secret fits, and store this server's keys after it."""
+        """Reject a promotion unless the secret matches, and store this server's keys after it."""
         await self.keyring.apply()
         yield
         with suppress(DecubeError):  # `run` repeats and reports it
             await self.keyring.apply()
 
     async def run(self) -> None:
-        """Follow the row and the files until cancelled. Raises `StartFailure`."""
-        own = self._backend.own
+        """Watch the keyring's key and the secret files until cancelled. Raises `StartFailure`."""
+        local_store = self._backend.own
         while True:
             try:
-                after = Revision((await own.status()).revision + 1)
+                after = Revision((await local_store.status()).revision + 1)
                 request = WatchRequest(range=KeyRange(rows.KEY), start_revision=after)
-                async with own.watch(request) as batches:
+                async with local_store.watch(request) as batches:
                     await self._refresh()
                     await self._wait_for_change(asyncio.ensure_future(anext(batches, None)))
             except Closed:
@@ -123,7 +122,7 @@ class ServerKeyring:
                 await _CLOCK.sleep(_INTERVAL_S)
 
     async def _wait_for_change(self, event: asyncio.Future[object]) -> None:
-        """Return at the next event of the row, or when a file has changed."""
+        """Wait for the next watch event, or until a secret file has changed."""
         try:
             while not (await asyncio.wait([event], timeout=_INTERVAL_S))[0]:
                 if self._problem or self.keyring.has_news:
@@ -139,9 +138,9 @@ class ServerKeyring:
         except SecretMissing as error:
             if self._backend.is_standby() and not self.keyring.stored:
                 raise _start_failure(error) from error
-            self._report(error)
+            self._report_problem(error)
         except (Invalid, Exhausted) as error:
-            self._report(error)
+            self._report_problem(error)
         else:
             self._problem = ""
         if self.keyring.has_other_identity:
@@ -151,7 +150,7 @@ class ServerKeyring:
                 hint="start the server again: it then uses the CA of the store",
             )
 
-    def _report(self, error: DecubeError) -> None:
+    def _report_problem(self, error: DecubeError) -> None:
         problem = f"the keyring is not usable: {error.message}"
         if problem != self._problem:
             _log.error(problem, hint=error.details.get("hint"))
@@ -163,26 +162,26 @@ class ServerKeyring:
             return await backend.store.txn(request)
         return await backend.write_anyway(request)
 
-    def _check_files(self) -> None:
+    def _validate_secret_files(self) -> None:
         sources = self._sources
         try:
             sources.create_jobs_file()
         except OSError as error:
             file = str(sources.jobs_file)
             _log.error("cannot create the keys of jobs", file=file, error=system_reason(error))
-        if error_text := sources.read().jobs_error:
-            _log.error("jobs cannot store secrets", error=error_text)
+        if jobs_error := sources.read().jobs_error:
+            _log.error("jobs cannot store secrets", error=jobs_error)
         for path in (sources.secret_file, sources.identity_file, sources.jobs_file):
             with suppress(OSError):
                 if path.stat().st_mode & _OTHER_USERS:
                     _log.warning("every user of this machine can read a secret", file=str(path))
 
     async def _wait_for_primary(self, replication: Membership) -> None:
-        """Give a standby's copy time to get the keyring, or the one of a rotation.
+        """Wait until a standby has replicated the keyring, or its latest rotation.
 
         A new standby that starts together with its primary needs the primary's identity secret.
         """
-        began_s, is_connected = _CLOCK.monotonic_s(), False
+        started_s, is_connected = _CLOCK.monotonic_s(), False
         while True:
             try:
                 await self.keyring.apply()
@@ -192,16 +191,16 @@ class ServerKeyring:
                 if self.keyring.keys.kubernetes or not self._settings.orchestrator.enabled:
                     return
                 wait_s_max = _IDENTITY_WAIT_S_MAX
-            if _CLOCK.monotonic_s() - began_s > wait_s_max:
+            if _CLOCK.monotonic_s() - started_s > wait_s_max:
                 return
             if not is_connected:
                 _log.info("waiting for the keyring of the primary", seconds_max=wait_s_max)
                 replication.connect()
                 is_connected = True
-            await _CLOCK.sleep(_STANDBY_PAUSE_S)
+            await _CLOCK.sleep(_STANDBY_POLL_S)
 
     async def _check_snapshot_location(self) -> None:
-        """Do not found a new cluster on the snapshots of a lost one. Raises `SecretMissing`.
+        """Do not bootstrap a new cluster over a lost one's snapshots. Raises `SecretMissing`.
 
         That happens when a restore fails and the server is started anyway. Its nodes could not
         connect, and its scheduled snapshots would push the old ones out.

@@ -3,7 +3,7 @@
 If one cannot open, the error names its address and its setting. A stop waits for running requests
 for at most `node.shutdown_timeout`, and then closes all connections.
 
-Each method imports what it serves with. A server without that listener does not need these modules,
+Each method imports its server lazily. A server without that listener does not need these modules,
 and the imports of REST and gRPC would delay the clients of the etcd port, which opens first.
 """
 
@@ -77,15 +77,15 @@ class Listeners:
     def __init__(
         self,
         settings: Settings,
-        facts: NodeState,
+        node: NodeState,
         certificates: Certificates,
         data_directory: Path,
     ) -> None:
         self._settings = settings
         self._data_directory = data_directory
-        self._facts = facts
+        self._node = node
         self._certificates = certificates
-        self._wanted = wanted_addresses(settings)
+        self._configured = wanted_addresses(settings)
         self._drains: dict[ListenerName, Drain] = {}
         self._owner_file = data_directory.absolute() / OWNER_TOKEN_FILE
         self._owner_token = secrets.token_urlsafe(32)
@@ -97,37 +97,37 @@ class Listeners:
             replication_options,
         )
 
-        with self._opening("peer"):
-            exact = await resolve_free_address(self._wanted["peer"].address)
-            core = await store.replicate(replication_options(self._settings, exact))
+        with self._translate_errors("peer"):
+            resolved = await resolve_free_address(self._configured["peer"].address)
+            core = await store.replicate(replication_options(self._settings, resolved))
         self._drains["peer"] = core.stop
-        self._facts.peer_address = self._facts.advertise("peer", parse_address(core.address))
-        return Membership(core, store, self._settings, self._facts)
+        self._node.peer_address = self._node.advertise("peer", parse_address(core.address))
+        return Membership(core, store, self._settings, self._node)
 
     async def open_etcd(self, serve: Callable[[EtcdListenerOptions], Awaitable[Port]]) -> Port:
         """Open etcd's API with `serve`, and return the port. Raises `StartFailure`."""
-        with self._opening("etcd"):
-            exact = await resolve_free_address(self._wanted["etcd"].address)
-            options = self._etcd_options(exact)
+        with self._translate_errors("etcd"):
+            resolved = await resolve_free_address(self._configured["etcd"].address)
+            options = self._etcd_options(resolved)
             try:
                 listener = await serve(options)
             except Invalid as error:
                 if error.field not in ("tls", "auth_token"):
                     raise
                 raise certificate_failure(error) from error
-        secured = options.tls is None or listener.tls_status() is not None
-        require(secured, "a listener with TLS settings uses TLS")
-        self._facts.etcd_address = self._facts.advertise("etcd", parse_address(listener.address))
+        has_tls = options.tls is None or listener.tls_status() is not None
+        require(has_tls, "a listener with TLS settings uses TLS")
+        self._node.etcd_address = self._node.advertise("etcd", parse_address(listener.address))
         # A server on a full disk must start. Its owner is anonymous on this port then.
         with suppress(OSError):
             replace_file(self._owner_file, f"{self._owner_token}\n".encode())
         return listener
 
     def drain_etcd(self, listener: EtcdListener) -> None:
-        """Close the port together with the other listeners."""
+        """Register the etcd listener, so that `drain` closes it with the others."""
         self._drains["etcd"] = listener.stop
 
-    def _etcd_options(self, exact: Address) -> EtcdListenerOptions:
+    def _etcd_options(self, resolved: Address) -> EtcdListenerOptions:
         from decube.store.embedded import (  # noqa: PLC0415 - see above
             EtcdListenerOptions,
             JwtOptions,
@@ -138,10 +138,10 @@ class Listeners:
         jwt = parse_auth_token(etcd.auth_token)
         ttl = etcd.auth_token_ttl if jwt is None else jwt.ttl or etcd.auth_token_ttl
         # With port 0 the core advertises the actual port.
-        is_known = exact.port or self._settings.node.advertise_address
+        is_known = resolved.port or self._settings.node.advertise_address
         return EtcdListenerOptions(
-            address=str(exact),
-            advertise_client_urls=(with_scheme(self._facts.advertise("etcd", exact)),)
+            address=str(resolved),
+            advertise_client_urls=(with_scheme(self._node.advertise("etcd", resolved)),)
             if is_known
             else (),
             member_name=etcd.name,
@@ -163,7 +163,7 @@ class Listeners:
         )
 
     def _is_guarded(self) -> bool | None:
-        """Return whether the etcd port is guarded; None if the data decides."""
+        """Return whether the etcd port protects `/decube/`; None if the stored data decides."""
         if self._settings.access.insecure_open_routes:
             return False
         return True if self._settings.orchestrator.enabled else None
@@ -208,9 +208,9 @@ class Listeners:
                 web_sessions=web_sessions,
             )
         )
-        with self._opening("rest"):
-            opened = await server.start()
-        self._facts.rest_address = self._facts.advertise("rest", opened)
+        with self._translate_errors("rest"):
+            bound = await server.start()
+        self._node.rest_address = self._node.advertise("rest", bound)
         self._drains["rest"] = server.stop
 
     async def open_grpc(
@@ -236,7 +236,7 @@ class Listeners:
         )
         dependencies = GrpcDependencies(
             parts=parts,
-            node=self._facts,
+            node=self._node,
             options=options,
             metrics=metrics,
             guard=guard,
@@ -244,14 +244,14 @@ class Listeners:
         )
         # In a thread, because it imports the calls of all parts.
         server = await asyncio.to_thread(GrpcServer, dependencies)
-        with self._opening("grpc"):
-            opened = await server.start()
-        self._facts.grpc_address = self._facts.advertise("grpc", opened)
+        with self._translate_errors("grpc"):
+            bound = await server.start()
+        self._node.grpc_address = self._node.advertise("grpc", bound)
         self._drains["grpc"] = server.stop
 
     async def open_kubernetes(self, orchestrator: Orchestrator) -> None:
         """Serve the Kubernetes API. Raises `StartFailure`."""
-        with self._opening("kubernetes"):
+        with self._translate_errors("kubernetes"):
             await orchestrator.open()
         self._drains["kubernetes"] = orchestrator.drain
 
@@ -263,58 +263,58 @@ class Listeners:
             for name, drain in drains.items():
                 tasks.create_task(drain(timeout_s), name=f"drain-{name}")
 
-    def _opening(self, name: ListenerName) -> AbstractContextManager[None]:
-        """Translate the errors of a listener that cannot open in the block."""
-        return translate_listen_errors(name, self._wanted[name])
+    def _translate_errors(self, name: ListenerName) -> AbstractContextManager[None]:
+        """Turn errors from opening a listener in the block into `StartFailure`."""
+        return translate_listen_errors(name, self._configured[name])
 
 
 async def resolve_free_address(address: Address) -> Address:
-    """Return an address with its host as an IP address, for a listener of the core.
+    """Resolve the host of an address for a listener of the Rust core, and probe the port.
 
     Raises `OSError` if it is not available. The system's error is clearer than the core's.
     """
-    exact = address
+    resolved = address
     if not address.is_ip:
-        exact = await asyncio.get_running_loop().run_in_executor(None, _resolved, address)
-    _check_free(exact)
-    return exact
+        resolved = await asyncio.get_running_loop().run_in_executor(None, _resolve, address)
+    _probe_bind(resolved)
+    return resolved
 
 
 def check_listeners(settings: Settings) -> None:
-    """Check that all listeners can be opened now. Raises `StartFailure`."""
-    for name, wanted in wanted_addresses(settings).items():
-        with translate_listen_errors(name, wanted):
-            _check_free(_resolved(wanted.address))
+    """Verify that every configured address can be bound. Raises `StartFailure`."""
+    for name, configured in wanted_addresses(settings).items():
+        with translate_listen_errors(name, configured):
+            _probe_bind(_resolve(configured.address))
 
 
 @contextlib.contextmanager
-def translate_listen_errors(name: ListenerName, wanted: Wanted) -> Iterator[None]:
-    """Open a listener in the block. Raises `StartFailure` if its address cannot be used."""
+def translate_listen_errors(name: ListenerName, configured: Wanted) -> Iterator[None]:
+    """Turn errors from opening a listener in the block into `StartFailure`."""
     try:
         yield
     except OSError as error:
-        raise _cannot_listen(name, wanted, error) from error
+        raise _cannot_listen(name, configured, error) from error
     except Unavailable as error:
         # The core reports this if another process takes the address after the check.
         if error.details.get("reason") != "address_in_use":
             raise
         taken = OSError(errno.EADDRINUSE, error.message)
-        raise _cannot_listen(name, wanted, taken) from error
+        raise _cannot_listen(name, configured, taken) from error
 
 
-def _cannot_listen(name: ListenerName, wanted: Wanted, error: OSError) -> StartFailure:
-    """Return the error for a listener that cannot be opened, with the key that moves it."""
-    key, address = wanted
-    failed = f"the {_APIS[name]} API cannot listen on {address}"
+def _cannot_listen(name: ListenerName, configured: Wanted, error: OSError) -> StartFailure:
+    """Return the error for a listener that cannot open, with the setting of its address."""
+    key, address = configured
+    prefix = f"the {_APIS[name]} API cannot listen on {address}"
     if error.errno == errno.EADDRINUSE:
         return StartFailure(
-            f"{failed}: the port is taken",
+            f"{prefix}: the port is taken",
             ExitCode.ADDRESS_IN_USE,
             hint=f"`ss -tanp` shows the process that uses it: stop that, or set another {key}",
         )
     port = address.port
     if isinstance(error, socket.gaierror):
-        # Its numbers are not those of the system.
+        # Its error numbers are not errno values.
         reason = f"the name {address.host} cannot be resolved"
     else:
         reason = (os.strerror(error.errno) if error.errno else str(error)).lower()
@@ -323,29 +323,29 @@ def _cannot_listen(name: ListenerName, wanted: Wanted, error: OSError) -> StartF
         default = parse_address(str(keys()[key].default))
         usual = Address(address.host, default.port)
         hint = f"ports below {_PRIVILEGED} need a permission: set {key} to {usual}, for example"
-    return StartFailure(f"{failed}: {reason}", ExitCode.CANNOT_LISTEN, hint=hint)
+    return StartFailure(f"{prefix}: {reason}", ExitCode.CANNOT_LISTEN, hint=hint)
 
 
-def _resolved(address: Address) -> Address:
+def _resolve(address: Address) -> Address:
     """Return an address with its host as an IP address. Raises `OSError`."""
     if address.is_ip:
         return address
     try:
-        found = socket.getaddrinfo(
+        entries = socket.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
     except UnicodeError as error:
-        # The name has no form in the domain name system.
+        # The name cannot be encoded for DNS.
         raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
     # `localhost` often has both, and clients try IPv4 everywhere.
-    found.sort(key=lambda entry: entry[0] is not socket.AF_INET)
-    return Address(str(found[0][4][0]), address.port)
+    entries.sort(key=lambda entry: entry[0] is not socket.AF_INET)
+    return Address(str(entries[0][4][0]), address.port)
 
 
-def _check_free(exact: Address) -> None:
-    """Raise `OSError` if no listener can be opened at an IP address and port now."""
-    family = socket.AF_INET6 if ":" in exact.host else socket.AF_INET
+def _probe_bind(resolved: Address) -> None:
+    """Bind and close a socket. Raises `OSError` if the address is not available."""
+    family = socket.AF_INET6 if ":" in resolved.host else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        probe.bind((exact.host, exact.port))
+        probe.bind((resolved.host, resolved.port))
         probe.listen()

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def run(loaded: Loaded) -> int:
-    """Run a server and return the exit code. Raises `DecubeError` if it cannot start or go on."""
+    """Run a server and return the exit code. Raises `DecubeError` if it fails."""
     if loaded.settings.store.backend == "cluster":
         from decube.daemon.backends.local_member import (  # noqa: PLC0415 - only this backend
             find_local_member,

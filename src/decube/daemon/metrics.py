@@ -1,4 +1,4 @@
-"""The metrics of the process, the server and the embedded store. Each scrape reads them."""
+"""Prometheus metrics of the process, its host and the embedded store, read at each scrape."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 _PREFIX = "decube_store_"
 
-_MEANINGS = {
+_HELP_TEXTS = {
     "commands": "Commands committed, of all clients",
     "commits": "Group commits: each is one write and one fdatasync",
     "compact_revision": "History up to this revision is compacted; -1 before any compaction",
@@ -55,12 +55,12 @@ _MEANINGS = {
 
 # They count since the store was opened. The others can also decrease.
 _COUNTERS = frozenset({"commands", "commits", "log_bytes", "storage_failures"})
-# With two scrapers, the time between scrapes can be too short for a useful share.
+# With two scrapers, the time between scrapes can be too short for a useful average.
 CPU_WINDOW_S_MIN = 5.0
 _STATM = Path("/proc/self/statm")
 _SYSTEM_CLOCK = SystemClock()
 _PROC: Final = Path("/proc")
-_GROUPS: Final = Path("/sys/fs/cgroup")
+_CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
 
 
 def node_metrics(
@@ -73,8 +73,8 @@ def node_metrics(
     """Return the registry of a server, with the metrics of its store if it is embedded."""
     metrics = process_metrics(statistics)
     if statistics is not None and quota_bytes:
-        text = "Size above which the store refuses writes"
-        Gauge("decube_store_quota_bytes", text, registry=metrics).set(quota_bytes)
+        help_text = "Size above which the store rejects writes"
+        Gauge("decube_store_quota_bytes", help_text, registry=metrics).set(quota_bytes)
     metrics.register(_NodeCollector(node))
     metrics.register(HostMetrics(data_directory))
     return metrics
@@ -90,7 +90,7 @@ def process_metrics(statistics: Statistics | None) -> CollectorRegistry:
 
 
 class _NodeCollector(Collector):
-    """The identity of the server, and the lost lines of its log."""
+    """Collects the server's identity and leadership, and the number of lost log lines."""
 
     def __init__(self, node: NodeInfoSource) -> None:
         self._node = node
@@ -100,17 +100,17 @@ class _NodeCollector(Collector):
         return iter(())
 
     def collect(self) -> Iterator[Metric]:
-        """Read the facts."""
+        """Yield the current values."""
         info = self._node.node_info()
-        facts = {"node_id": info.node_id, "version": info.version, "role": info.role}
-        yield InfoMetricFamily("decube_node", "Name, version and role of the server", value=facts)
-        leads = float(info.is_leader)
+        labels = {"node_id": info.node_id, "version": info.version, "role": info.role}
+        yield InfoMetricFamily("decube_node", "Name, version and role of the server", value=labels)
+        is_leader = float(info.is_leader)
         yield GaugeMetricFamily(
-            "decube_is_leader", "1 while this server is the leader", value=leads
+            "decube_is_leader", "1 while this server is the leader", value=is_leader
         )
         for file in log_files():
-            text = "Log lines that could not be written to the log file"
-            yield CounterMetricFamily("decube_log_lines_lost", text, value=file.lines_lost)
+            help_text = "Log lines that could not be written to the log file"
+            yield CounterMetricFamily("decube_log_lines_lost", help_text, value=file.lines_lost)
 
 
 class _StoreCollector(Collector):
@@ -132,9 +132,9 @@ class _StoreCollector(Collector):
         for name, value in sorted(statistics.items()):
             # Ids are too large for the floating-point numbers of metrics.
             if not name.endswith("_id"):
-                text = _MEANINGS.get(name, f"The store's {name.replace('_', ' ')}")
+                help_text = _HELP_TEXTS.get(name, f"The store's {name.replace('_', ' ')}")
                 family = CounterMetricFamily if name in _COUNTERS else GaugeMetricFamily
-                yield family(_PREFIX + name, text, value=value)
+                yield family(_PREFIX + name, help_text, value=value)
 
 
 class HostMetrics(Collector):
@@ -143,7 +143,7 @@ class HostMetrics(Collector):
     def __init__(self, data_directory: Path, *, clock: Clock = _SYSTEM_CLOCK) -> None:
         self._data_directory = data_directory
         self._clock = clock
-        self._began = (clock.monotonic_s(), time.process_time())
+        self._window_start = (clock.monotonic_s(), time.process_time())
         self._cpu_percent = 0.0
 
     def describe(self) -> Iterator[Metric]:
@@ -151,8 +151,8 @@ class HostMetrics(Collector):
         return iter(())
 
     def collect(self) -> Iterator[Metric]:
-        """Read the figures."""
-        yield _gauge("cpu_usage", "CPU of this process, percent of its processors", self._cpu())
+        """Yield the current values. Omit unreadable ones, which a container may hide."""
+        yield _gauge("cpu_usage", "CPU of this process, in percent of its CPUs", self._cpu_usage())
         if (used := _resident_bytes()) is not None:
             yield _gauge("memory_usage", "Resident memory of this process in bytes", used)
         if (limit := memory_limit_bytes()) is not None:
@@ -165,18 +165,18 @@ class HostMetrics(Collector):
         yield _gauge("disk_total", "Size in bytes of the disk of the data directory", total)
         yield _gauge("disk_usage", "Bytes of that disk that are not available", total - free)
 
-    def _cpu(self) -> float:
+    def _cpu_usage(self) -> float:
         now_s, cpu_s = self._clock.monotonic_s(), time.process_time()
-        began_s, began_cpu_s = self._began
-        if now_s - began_s >= CPU_WINDOW_S_MIN:
-            processors = len(os.sched_getaffinity(0))
-            self._cpu_percent = 100 * (cpu_s - began_cpu_s) / (now_s - began_s) / processors
-            self._began = (now_s, cpu_s)
+        start_s, start_cpu_s = self._window_start
+        if now_s - start_s >= CPU_WINDOW_S_MIN:
+            cpu_count = len(os.sched_getaffinity(0))
+            self._cpu_percent = 100 * (cpu_s - start_cpu_s) / (now_s - start_s) / cpu_count
+            self._window_start = (now_s, cpu_s)
         return self._cpu_percent
 
 
-def _gauge(name: str, text: str, value: float) -> Metric:
-    return GaugeMetricFamily(f"decube_{name}", text, value=value)
+def _gauge(name: str, help_text: str, value: float) -> Metric:
+    return GaugeMetricFamily(f"decube_{name}", help_text, value=value)
 
 
 def _resident_bytes() -> int | None:
@@ -187,9 +187,12 @@ def _resident_bytes() -> int | None:
     return pages * os.sysconf("SC_PAGE_SIZE")
 
 
-def memory_limit_bytes(proc: Path = _PROC, groups: Path = _GROUPS) -> int | None:
-    """Return the lowest limit, or the memory of the machine. None if neither can be read."""
-    limits = [_number(file) for file in _limit_files(proc, groups)]
+def memory_limit_bytes(proc: Path = _PROC, groups: Path = _CGROUP_ROOT) -> int | None:
+    """Return the lowest memory limit of the process's cgroup and its ancestors (v1 or v2).
+
+    Without a limit, return the machine's memory, or None if that is unreadable too.
+    """
+    limits = [_read_limit(file) for file in _limit_files(proc, groups)]
     limits.append(_machine_bytes(proc))
     return min((limit for limit in limits if limit is not None), default=None)
 
@@ -202,24 +205,24 @@ def _limit_files(proc: Path, groups: Path) -> Iterator[Path]:
     for line in lines:
         _, controllers, group = line.split(":", 2)
         if not controllers:
-            places = [(groups, "memory.max"), (groups / "unified", "memory.max")]
+            candidates = [(groups, "memory.max"), (groups / "unified", "memory.max")]
         elif "memory" in controllers.split(","):
-            places = [(groups / "memory", "memory.limit_in_bytes")]
+            candidates = [(groups / "memory", "memory.limit_in_bytes")]
         else:
             continue
         path = PurePosixPath(group)
         for parent in (path, *path.parents):
-            for root, name in places:
+            for root, name in candidates:
                 yield root / str(parent).lstrip("/") / name
 
 
-def _number(file: Path) -> int | None:
+def _read_limit(file: Path) -> int | None:
     """Return the number in a file; None without a file, and for `max`."""
     try:
-        text = file.read_text().strip()
+        content = file.read_text().strip()
     except OSError:
         return None
-    return int(text) if text.isdecimal() else None
+    return int(content) if content.isdecimal() else None
 
 
 def _machine_bytes(proc: Path) -> int | None:

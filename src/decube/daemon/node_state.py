@@ -1,4 +1,4 @@
-"""Facts about this server. They are set while its listeners open, and read by requests."""
+"""The mutable state of this server: addresses, leadership and health. The APIs report it."""
 
 from __future__ import annotations
 
@@ -34,21 +34,21 @@ class LeadershipSource(Protocol):
 
 
 class SoleLeader:
-    """An embedded store, whose only server is its leader."""
+    """The leadership of an embedded store without replication: always this server."""
 
     is_leader = True
 
-    def __init__(self, facts: NodeState) -> None:
-        self._facts = facts
+    def __init__(self, node: NodeState) -> None:
+        self._node = node
 
     @property
     def leader_address(self) -> str:
         """This server's REST address."""
-        return self._facts.rest_address
+        return self._node.rest_address
 
 
 class NoLeaderYet:
-    """A shared store, before this server takes part in the election."""
+    """The leadership of a shared store before this server joins the election."""
 
     is_leader = False
     leader_address = ""
@@ -57,7 +57,7 @@ class NoLeaderYet:
 class ReplicationSource(Protocol):
     """A source of the server's role in replication."""
 
-    def look(self) -> ReplicationState:
+    def current_state(self) -> ReplicationState:
         """Return the current state without reading files."""
         ...
 
@@ -75,14 +75,14 @@ class HealthSource(Protocol):
 
 
 class NodeState:
-    """The `NodeInfoSource` of the APIs."""
+    """The server's `NodeInfoSource`. Components fill in its fields as they start."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        optional = {"jobs": settings.jobs.enabled, "kubernetes": settings.orchestrator.enabled}
-        self._apis = tuple(name for name, is_on in optional.items() if is_on)
-        shared = settings.store.backend != "embedded"
-        self.leadership: LeadershipSource = NoLeaderYet() if shared else SoleLeader(self)
+        optional_apis = {"jobs": settings.jobs.enabled, "kubernetes": settings.orchestrator.enabled}
+        self._apis = tuple(name for name, is_on in optional_apis.items() if is_on)
+        is_shared = settings.store.backend != "embedded"
+        self.leadership: LeadershipSource = NoLeaderYet() if is_shared else SoleLeader(self)
         self.replication: ReplicationSource | None = None
         # None on the backend `etcd` without the orchestrator: its endpoints report their health.
         self.health: HealthSource | None = None
@@ -90,7 +90,7 @@ class NodeState:
         self.part_problems: list[Callable[[], str]] = []
         # The etcd cluster of the backend `cluster`.
         self.cluster: ClusterService | None = None
-        # Returns why the cluster secret does not fit the store, or "".
+        # Returns why the cluster secret does not match the store, or "".
         self.keyring_problem: Callable[[], str] = str
         self.peer_address = ""
         self.rest_address = ""
@@ -111,8 +111,8 @@ class NodeState:
         return f"https://{address}" if settings.security.tls_enabled else address
 
     def node_info(self) -> NodeInfo:
-        """Return the current facts."""
-        state = self.replication.look() if self.replication is not None else NOT_REPLICATED
+        """Return the server's identity, addresses and role."""
+        state = self.replication.current_state() if self.replication is not None else NOT_REPLICATED
         return NodeInfo(
             node_id=self.settings.node.id,
             version=product_version(),
@@ -139,7 +139,7 @@ class NodeState:
         return self.health.alarm() if self.health is not None else ""
 
     def degraded(self) -> str:
-        """Return what an administrator must repair although the server works, or ""."""
+        """Describe problems that need an administrator while the server still works, or ""."""
         return "; ".join(filter(None, (problem() for problem in self.part_problems)))
 
 

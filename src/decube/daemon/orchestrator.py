@@ -1,4 +1,4 @@
-"""Adds the orchestrator to a server, with the listener of its API."""
+"""Adds the orchestrator to a server: its API listener, its leader-only work, and a local agent."""
 
 from __future__ import annotations
 
@@ -49,25 +49,25 @@ _HEADER_BYTES_MAX: Final = 64 * 1024
 _CONNECTIONS_MAX: Final = 20_000
 _TIMEOUT_S: Final = 60.0
 _log = structlog.get_logger("decube.kubernetes")
-_LOOK_S: Final = 1.0
-_RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=30.0)
-_INTERVAL_S: Final = 1.0
+_ROLE_POLL_S: Final = 1.0
+_AGENT_BACKOFF: Final = BackoffPolicy(initial_s=1.0, max_s=30.0)
+_ALARM_POLL_S: Final = 1.0
 
 
 class Orchestrator:
-    """The part, and its listener."""
+    """The orchestrator part of a server, with the listener of the Kubernetes API."""
 
     def __init__(
         self,
-        facts: NodeState,
+        node: NodeState,
         store: Store,
         access: AccessControl,
         data_directory: Path,
         keyring: Keyring,
     ) -> None:
         """Read or create the identity of the server. Raises `StartFailure` and `Invalid`."""
-        settings = facts.settings.orchestrator
-        self._facts = facts
+        settings = node.settings.orchestrator
+        self._node = node
         self._directory = data_directory
         self._agent: asyncio.Task[None] | None = None
         registry = read_node_inventory(os.environ)
@@ -75,7 +75,7 @@ class Orchestrator:
         self._drain = Drain()
         try:
             self._files = IdentityFiles(data_directory, keyring.identity())
-            names = (self._own_host(self._address), *settings.certificate_names)
+            names = (self._advertised_host(self._address), *settings.certificate_names)
             self.certificates = CertificateRenewal(self._files, names, SystemClock())
             self.part = OrchestratorPart(
                 store,
@@ -83,7 +83,7 @@ class Orchestrator:
                 AlwaysOn(access),
                 self._drain,
                 encryption=keyring.kubernetes,
-                server=facts,
+                server=node,
                 registry=registry,
                 node_grace_s=settings.node_timeout.seconds,
             )
@@ -98,8 +98,8 @@ class Orchestrator:
             self._files.identity().ca_pem,
             self._files.kubeconfig.absolute(),
         )
-        facts.part_problems.append(self.part.health.problem)
-        bounds = ConnectionLimits(
+        node.part_problems.append(self.part.health.problem)
+        limits = ConnectionLimits(
             timeout_s=_TIMEOUT_S,
             header_bytes_max=_HEADER_BYTES_MAX,
             connections_max=_CONNECTIONS_MAX,
@@ -107,32 +107,32 @@ class Orchestrator:
             streamed_suffixes=(),
         )
         certificate = self.certificates.serving
-        options = ListenerOptions(listen=self._address, bounds=bounds, certificate=certificate)
+        options = ListenerOptions(listen=self._address, limits=limits, certificate=certificate)
         self._listener = HttpListener(self.part.api, options)
 
-    def _own_host(self, bound: Address) -> str:
-        address = self._facts.advertise("kubernetes", bound)
+    def _advertised_host(self, bound: Address) -> str:
+        address = self._node.advertise("kubernetes", bound)
         return address.rpartition("//")[2].rpartition(":")[0].strip("[]")
 
     @property
     def leader_work(self) -> Work:
-        """What only one server does."""
+        """The work of the leader: the controllers and the scheduler."""
         return supervised("kubernetes-controllers", self.part.lead)
 
     async def lead_on_shared_store(self, store: Store) -> None:
-        """Do that work in a term of an election."""
-        await self.leader_work(QuotaCheckedStore(store, lambda: bool(self._facts.alarm())))
+        """Run the leader's work for one term of the leader election."""
+        await self.leader_work(QuotaCheckedStore(store, lambda: bool(self._node.alarm())))
 
     def shared_store_tasks(self, store: Store) -> list[Task]:
         """Return the tasks that keep deletions working when a shared store is full."""
-        facts, tasks = self._facts, []
-        if facts.settings.store.backend == "etcd":
-            health = facts.health = EtcdHealth(store, SystemClock())
+        node, tasks = self._node, []
+        if node.settings.store.backend == "etcd":
+            health = node.health = EtcdHealth(store, SystemClock())
             tasks.append(Task("etcd-health", health.run))
 
         def is_unneeded() -> bool:
-            leadership = facts.leadership
-            return not facts.alarm() or leadership.is_leader or bool(leadership.leader_address)
+            leadership = node.leadership
+            return not node.alarm() or leadership.is_leader or bool(leadership.leader_address)
 
         # The fence rejects these writes as soon as there is a leader.
         fenced = QuotaCheckedStore(FencedStore(store, NO_TERM), lambda: True)
@@ -140,19 +140,19 @@ class Orchestrator:
         run = functools.partial(run_on_primary, work, fenced, is_unneeded)
         return [*tasks, Task("kubernetes-deletions", run)]
 
-    def work_on_primary(self, own: Store, is_standby: Callable[[], bool]) -> Task:
-        """Return the task that does it with an embedded store, which has one primary."""
-        run = functools.partial(run_on_primary, self.leader_work, own, is_standby)
+    def work_on_primary(self, local_store: Store, is_standby: Callable[[], bool]) -> Task:
+        """Return the task that runs the leader's work while this server is the primary."""
+        run = functools.partial(run_on_primary, self.leader_work, local_store, is_standby)
         return Task("kubernetes-leader", run)
 
     async def open(self) -> None:
-        """Serve the API, and write the owner's access to it. Raises `OSError`."""
-        opened = await self._listener.start()
-        self.part.servers.own = ServerAddress(self._own_host(opened), opened.port)
-        self.certificates.write_kubeconfig(str(opened.reachable))
+        """Serve the API, and write the owner's kubeconfig. Raises `OSError`."""
+        bound = await self._listener.start()
+        self.part.servers.own = ServerAddress(self._advertised_host(bound), bound.port)
+        self.certificates.write_kubeconfig(str(bound.reachable))
         file = self._files.kubeconfig
-        _log.info("the Kubernetes API is ready", address=str(opened), kubeconfig=str(file))
-        if self._facts.settings.orchestrator.agent_enabled:
+        _log.info("the Kubernetes API is ready", address=str(bound), kubeconfig=str(file))
+        if self._node.settings.orchestrator.agent_enabled:
             running = run_agent(file, self._directory / "agent")
             self._agent = asyncio.create_task(running, name="agent")
 
@@ -175,7 +175,7 @@ if TYPE_CHECKING:
 
 
 def supervised(name: str, work: Work) -> Work:
-    """Return work that starts again after an error, within the same term."""
+    """Wrap work so that it is restarted after an error, within the same term."""
 
     async def run(store: Store) -> None:
         await run_supervised(Task(name, lambda: work(store)))
@@ -183,25 +183,25 @@ def supervised(name: str, work: Work) -> Work:
     return run
 
 
-async def run_on_primary(work: Work, own: Store, is_standby: Callable[[], bool]) -> None:
+async def run_on_primary(work: Work, local_store: Store, is_standby: Callable[[], bool]) -> None:
     """Run work with the server's own store, whenever the server is not a standby."""
     clock = SystemClock()
     while True:
         while is_standby():
-            await clock.sleep(_LOOK_S)
-        running = asyncio.ensure_future(work(own))
+            await clock.sleep(_ROLE_POLL_S)
+        running = asyncio.ensure_future(work(local_store))
         try:
             while not is_standby() and not running.done():
-                await asyncio.wait((running,), timeout=_LOOK_S)
+                await asyncio.wait((running,), timeout=_ROLE_POLL_S)
         finally:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
 
 
 async def run_agent(kubeconfig: Path, directory: Path) -> None:
-    """Keep the agent running until cancelled. Its containers continue then."""
+    """Run this machine's agent as a child process until cancelled. Its containers survive."""
     command = [sys.executable, sys.argv[0], "agent", "--kubeconfig", str(kubeconfig)]
-    delays = Backoff(_RETRIES)
+    backoff = Backoff(_AGENT_BACKOFF)
     while True:
         process = await asyncio.create_subprocess_exec(
             *command,
@@ -219,11 +219,11 @@ async def run_agent(kubeconfig: Path, directory: Path) -> None:
             await process.wait()
             raise
         _log.error("the agent has ended and starts again", exit_code=code)
-        await delays.pause()
+        await backoff.pause()
 
 
 class EtcdHealth:
-    """The last known alarm. `run` polls it, because a health check must not wait."""
+    """The NOSPACE alarm of an external etcd. `run` polls it, so health checks never wait."""
 
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store
@@ -243,4 +243,4 @@ class EtcdHealth:
         while True:
             with suppress(DecubeError):
                 self._is_full = (await self._store.status()).is_full
-            await self._clock.sleep(_INTERVAL_S)
+            await self._clock.sleep(_ALARM_POLL_S)

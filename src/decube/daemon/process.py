@@ -1,8 +1,7 @@
-"""Runs a process until a signal, or until a part of it fails.
+"""The life cycle of a daemon process: signals, and notifications to systemd.
 
 The first SIGTERM or SIGINT drains, and the exit code is 0. The second ends the process at once.
-SIGHUP reopens the log files; if the process has a terminal, SIGHUP means that it was closed, and
-drains.
+SIGHUP reopens the log files; on a terminal it means that the terminal was closed, and drains.
 """
 
 from __future__ import annotations
@@ -43,56 +42,35 @@ async def run_until_signal(run: Run) -> None:
     ready = asyncio.Event()
     node = asyncio.create_task(run(ready, stop), name="node")
 
-    def on_signal(number: int) -> None:
+    def on_signal(signal_number: int) -> None:
         if stop.is_set():
             # No acknowledged write is lost, because the log is synced before.
             logging.shutdown()
             sys.stdout.flush()
-            os._exit(128 + number)
+            os._exit(128 + signal_number)
         notify("STOPPING=1")
         stop.set()
         if not ready.is_set():
             node.cancel()
 
     handlers: dict[signal.Signals, Callable[[], None]]
-    handlers = {number: functools.partial(on_signal, number) for number in _SIGNALS}
+    handlers = {
+        signal_number: functools.partial(on_signal, signal_number) for signal_number in _SIGNALS
+    }
     on_terminal = sys.stdout.isatty()
     handlers[signal.SIGHUP] = handlers[signal.SIGTERM] if on_terminal else reopen_logs
-    with _handled(handlers):
+    with _signal_handlers(handlers):
         try:
             await node
         except asyncio.CancelledError:
             if not stop.is_set():
                 raise
         except BaseExceptionGroup as group:
-            raise _cause(group) from group
-
-
-@contextlib.contextmanager
-def _handled(handlers: Mapping[signal.Signals, Callable[[], None]]) -> Iterator[None]:
-    loop = asyncio.get_running_loop()
-    for number, handler in handlers.items():
-        loop.add_signal_handler(number, handler)
-    try:
-        yield
-    finally:
-        for number in handlers:
-            with contextlib.suppress(ValueError):
-                loop.remove_signal_handler(number)
-
-
-def _cause(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """Return the error of the first task that failed. A defect becomes `Internal`."""
-    first = group.exceptions[0]
-    while isinstance(first, BaseExceptionGroup):
-        first = first.exceptions[0]
-    if isinstance(first, DecubeError):
-        return first
-    return Internal(f"a part of the server failed: {first!r}")
+            raise _first_error(group) from group
 
 
 def notify(state: str) -> None:
-    """Send a state such as `READY=1`, if there is a listener at NOTIFY_SOCKET."""
+    """Send a state such as `READY=1` to the service manager, as sd_notify(3) does."""
     path = os.environ.get("NOTIFY_SOCKET", "")
     if not path.startswith(("/", "@")):
         return
@@ -106,14 +84,37 @@ def notify(state: str) -> None:
 
 def watchdog_interval_s() -> float:
     """Return the maximum time between messages to the watchdog, 0 without a watchdog."""
-    watched, interval = os.environ.get("WATCHDOG_PID", ""), os.environ.get("WATCHDOG_USEC", "")
-    if not interval.isdecimal() or watched not in ("", str(os.getpid())):
+    watched_pid, interval = os.environ.get("WATCHDOG_PID", ""), os.environ.get("WATCHDOG_USEC", "")
+    if not interval.isdecimal() or watched_pid not in ("", str(os.getpid())):
         return 0.0
     return int(interval) / _US_PER_S
 
 
 async def ping_watchdog(interval_s: float, clock: Clock = _SYSTEM_CLOCK) -> NoReturn:
-    """Send messages to the watchdog until cancelled, twice in each interval."""
+    """Ping systemd's watchdog until cancelled, to show that the event loop runs."""
     while True:
         notify("WATCHDOG=1")
         await clock.sleep(interval_s / 2)
+
+
+@contextlib.contextmanager
+def _signal_handlers(handlers: Mapping[signal.Signals, Callable[[], None]]) -> Iterator[None]:
+    loop = asyncio.get_running_loop()
+    for signal_number, handler in handlers.items():
+        loop.add_signal_handler(signal_number, handler)
+    try:
+        yield
+    finally:
+        for signal_number in handlers:
+            with contextlib.suppress(ValueError):
+                loop.remove_signal_handler(signal_number)
+
+
+def _first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
+    """Return the error of the first task that failed. An unexpected one becomes `Internal`."""
+    first = group.exceptions[0]
+    while isinstance(first, BaseExceptionGroup):
+        first = first.exceptions[0]
+    if isinstance(first, DecubeError):
+        return first
+    return Internal(f"a part of the server failed: {first!r}")

@@ -1,1 +1,1 @@
-"""HTTP and gRPC servers without routes: TLS, limits, errors, streams, OpenAPI."""
+"""The HTTP and gRPC servers: TLS, limits, errors, streams and OpenAPI. Parts add the routes."""

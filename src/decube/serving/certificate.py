@@ -1,8 +1,8 @@
-"""The certificate of a listener, with its key and the authorities that it trusts.
+"""The TLS certificate of a listener, with its private key and the CAs of its clients.
 
-The next handshake uses `material`. New files are read and checked completely before they replace
-it, so that an invalid pair on the disk does not affect a listener that has a valid one. One task
-calls `refresh`; listeners read `material` from any thread.
+Each handshake uses the current `material`. Changed files are read and validated completely before
+they replace it, so an invalid pair on disk does not affect a listener that has a valid one. One
+task calls `refresh`; listeners read `material` from any thread.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _VERIFY_MODES: Final = {
     "request": ssl.CERT_OPTIONAL,
     "require": ssl.CERT_REQUIRED,
 }
-_NOTHING: Final = timedelta(0)
+_ZERO: Final = timedelta(0)
 
 # Inode, size and modification time of each file, which show that it changed.
 Signature = tuple[tuple[int, int, int], ...]
@@ -42,14 +42,14 @@ Signature = tuple[tuple[int, int, int], ...]
 
 @dataclass(frozen=True, slots=True)
 class LoadedCertificate:
-    """A valid certificate with its key, and the authorities of clients.
+    """A validated certificate chain with its private key, and the CAs of clients.
 
     `not_after` is when the first certificate of the chain expires.
     """
 
     certificate_pem: bytes
     private_key_pem: bytes
-    authorities_pem: bytes | None
+    ca_pem: bytes | None
     leaf: CertificateFacts
     not_after: datetime
     context: ssl.SSLContext
@@ -61,9 +61,9 @@ class ServerCertificate:
     def __init__(self, tls: ListenerTls, now: datetime) -> None:
         """Read the files. Raises `Invalid`, which names the setting of the wrong file."""
         self.tls = tls
-        self._seen = self._signature()
+        self._loaded_signature = self._signature()
         self.material = load_certificate(tls, now)
-        self._settling: Signature | None = None
+        self._pending_signature: Signature | None = None
 
     @property
     def client_auth(self) -> ClientAuth:
@@ -71,67 +71,67 @@ class ServerCertificate:
         return self.tls.client_auth
 
     def refresh(self, now: datetime) -> bool:
-        """Use changed files; return whether there were any.
+        """Reload the files if they have changed, and return whether they were reloaded.
 
         A change counts when two calls see it, because the two files of a pair are written one after
         the other. Raises `Invalid` once for each invalid state of the files.
         """
         signature = self._signature()
-        if signature == self._seen:
-            self._settling = None
+        if signature == self._loaded_signature:
+            self._pending_signature = None
             return False
-        if signature != self._settling:
-            self._settling = signature
+        if signature != self._pending_signature:
+            self._pending_signature = signature
             return False
         self.reload(now)
         return True
 
     def reload(self, now: datetime) -> None:
-        """Use the files at once, because both are complete. Raises `Invalid`."""
-        self._seen = self._signature()
+        """Reload the files immediately, when both are known to be complete. Raises `Invalid`."""
+        self._loaded_signature = self._signature()
         self.material = load_certificate(self.tls, now)
 
     def _signature(self) -> Signature:
-        return tuple(_look(file) for file in _files(self.tls))
+        return tuple(_file_signature(file) for file in _files(self.tls))
 
 
 def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
-    """Read and check the files. Raises `Invalid`."""
+    """Read and validate the certificate, key and CA files. Raises `Invalid`."""
     certificate_pem, private_key_pem = _read(tls.certificate), _read(tls.private_key)
     try:
         chain = read_certificates(certificate_pem)
     except ValueError as error:
-        raise _refused(tls.certificate, str(error)) from error
+        raise _invalid(tls.certificate, str(error)) from error
     try:
         key = read_private_key(private_key_pem)
     except ValueError as error:
-        raise _refused(tls.private_key, str(error)) from error
+        raise _invalid(tls.private_key, str(error)) from error
     if not belong_together(chain[0], key):
-        raise _refused(
+        raise _invalid(
             tls.private_key, f"it is not the key of the certificate in {tls.certificate.path}"
         )
-    facts = [facts_of(certificate) for certificate in chain]
-    for each in facts:
-        _check_validity(tls.certificate, each, now)
-    if not facts[0].serves:
-        raise _refused(
+    chain_info = [facts_of(certificate) for certificate in chain]
+    for info in chain_info:
+        _validate_dates(tls.certificate, info, now)
+    if not chain_info[0].serves:
+        raise _invalid(
             tls.certificate, "the certificate is not for servers: clients would refuse it"
         )
-    authorities_pem = None
+    ca_pem = None
     if tls.authorities is not None:
-        authorities_pem = _read(tls.authorities)
-        _check_authorities(tls.authorities, authorities_pem, now)
+        ca_pem = _read(tls.authorities)
+        _validate_cas(tls.authorities, ca_pem, now)
     return LoadedCertificate(
         certificate_pem=certificate_pem,
         private_key_pem=private_key_pem,
-        authorities_pem=authorities_pem,
-        leaf=facts[0],
-        not_after=min(each.not_after for each in facts),
-        context=_context(tls, certificate_pem + b"\n" + private_key_pem, authorities_pem),
+        ca_pem=ca_pem,
+        leaf=chain_info[0],
+        not_after=min(info.not_after for info in chain_info),
+        context=_context(tls, certificate_pem + b"\n" + private_key_pem, ca_pem),
     )
 
 
-def _context(tls: ListenerTls, pair_pem: bytes, authorities_pem: bytes | None) -> ssl.SSLContext:
+def _context(tls: ListenerTls, pair_pem: bytes, ca_pem: bytes | None) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION
@@ -140,10 +140,10 @@ def _context(tls: ListenerTls, pair_pem: bytes, authorities_pem: bytes | None) -
         _load_pair(context, pair_pem)
     except ssl.SSLError as error:
         reason = (error.reason or str(error)).lower().replace("_", " ")
-        raise _refused(tls.certificate, f"OpenSSL rejects it: {reason}") from error
-    if authorities_pem is not None:
+        raise _invalid(tls.certificate, f"OpenSSL rejects it: {reason}") from error
+    if ca_pem is not None:
         context.verify_mode = _VERIFY_MODES[tls.client_auth]
-        context.load_verify_locations(cadata=authorities_pem.decode("ascii", "ignore"))
+        context.load_verify_locations(cadata=ca_pem.decode("ascii", "ignore"))
         # A resumed session is not verified again, although the client may have lost its trust.
         context.num_tickets = 0
         context.options |= ssl.OP_NO_TICKET
@@ -161,26 +161,26 @@ def _load_pair(context: ssl.SSLContext, pair_pem: bytes) -> None:
         os.close(file)
 
 
-def _check_validity(file: NamedFile, facts: CertificateFacts, now: datetime) -> None:
-    if facts.left(now) <= _NOTHING:
-        raise _refused(
-            file, f"the certificate of {facts.subject} expired at {rfc3339(facts.not_after)}"
+def _validate_dates(file: NamedFile, info: CertificateFacts, now: datetime) -> None:
+    if info.left(now) <= _ZERO:
+        raise _invalid(
+            file, f"the certificate of {info.subject} expired at {rfc3339(info.not_after)}"
         )
-    if facts.not_before > now:
-        raise _refused(
+    if info.not_before > now:
+        raise _invalid(
             file,
-            f"the certificate of {facts.subject} is not valid before "
-            f"{rfc3339(facts.not_before)}: is this machine's clock right?",
+            f"the certificate of {info.subject} is not valid before "
+            f"{rfc3339(info.not_before)}: is this machine's clock right?",
         )
 
 
-def _check_authorities(file: NamedFile, pem: bytes, now: datetime) -> None:
+def _validate_cas(file: NamedFile, pem: bytes, now: datetime) -> None:
     try:
         authorities = [facts_of(certificate) for certificate in read_certificates(pem)]
     except ValueError as error:
-        raise _refused(file, str(error)) from error
-    if all(each.left(now) <= _NOTHING for each in authorities):
-        raise _refused(file, f"the CA {authorities[0].subject} has expired")
+        raise _invalid(file, str(error)) from error
+    if all(info.left(now) <= _ZERO for info in authorities):
+        raise _invalid(file, f"the CA {authorities[0].subject} has expired")
 
 
 def _files(tls: ListenerTls) -> tuple[NamedFile, ...]:
@@ -188,12 +188,12 @@ def _files(tls: ListenerTls) -> tuple[NamedFile, ...]:
     return pair if tls.authorities is None else (*pair, tls.authorities)
 
 
-def _look(file: NamedFile) -> tuple[int, int, int]:
+def _file_signature(file: NamedFile) -> tuple[int, int, int]:
     try:
-        found = file.path.stat()
+        status = file.path.stat()
     except OSError:
         return (0, 0, 0)
-    return (found.st_ino, found.st_size, found.st_mtime_ns)
+    return (status.st_ino, status.st_size, status.st_mtime_ns)
 
 
 def _read(file: NamedFile) -> bytes:
@@ -204,5 +204,5 @@ def _read(file: NamedFile) -> bytes:
         raise Invalid(f"{file.key}: cannot read {file.path}: {reason}", field=file.key) from error
 
 
-def _refused(file: NamedFile, reason: str) -> Invalid:
+def _invalid(file: NamedFile, reason: str) -> Invalid:
     return Invalid(f"{file.key}: {file.path}: {reason}", field=file.key)

@@ -60,37 +60,37 @@ class CertificateWatch:
         # Certificates whose key was checked since they were read.
         self._key_checked: set[ServerCertificate] = set()
         metrics.register(_ExpiryCollector(certificates))
-        self._refused = Counter(
+        self._reload_failures = Counter(
             "decube_tls_reload_failures",
-            "New certificates that were refused because they are invalid",
+            "New certificates that were rejected because they are invalid",
             registry=metrics,
         )
 
     async def run(self) -> None:
         """Check the files periodically."""
         while True:
-            # Listeners with the same certificate can trust different authorities.
-            refused: dict[str, list[ListenerName]] = {}
+            # Listeners with the same certificate can trust different CAs.
+            errors: dict[str, list[ListenerName]] = {}
             for certificate, listeners in self._listeners.items():
                 if reason := await self._refresh(certificate):
-                    refused.setdefault(reason, []).extend(listeners)
-                self._check_key(certificate)
+                    errors.setdefault(reason, []).extend(listeners)
+                self._warn_about_key_type(certificate)
                 self._log_expiry(certificate)
-            for reason, concerned in refused.items():
+            for reason, affected in errors.items():
                 _log.error(
                     "the new certificate is refused, the old one stays",
                     reason=reason,
-                    listeners=concerned,
+                    listeners=affected,
                 )
             await self._clock.sleep(self._interval_s)
 
     async def _refresh(self, certificate: ServerCertificate) -> str:
-        """Use a new pair; return why it is refused, or ""."""
+        """Reload a changed certificate. Return why it is invalid, or ""."""
         try:
             # In a thread, because the files may be on a network.
             replaced = await asyncio.to_thread(certificate.refresh, self._clock.now())
         except Invalid as error:
-            self._refused.inc()
+            self._reload_failures.inc()
             return error.message
         if replaced:
             self._logged.pop(certificate, None)
@@ -104,47 +104,47 @@ class CertificateWatch:
             )
         return ""
 
-    def _check_key(self, certificate: ServerCertificate) -> None:
-        """Warn once about a certificate that many clients of a listener do not support."""
+    def _warn_about_key_type(self, certificate: ServerCertificate) -> None:
+        """Warn once about a key type that gRPC's C core does not support."""
         if certificate in self._key_checked:
             return
         self._key_checked.add(certificate)
-        concerned = [name for name in self._listeners[certificate] if name in GRPC_LISTENERS]
-        if concerned and certificate.material.leaf.key in ("Ed25519", "Ed448"):
+        affected = [name for name in self._listeners[certificate] if name in GRPC_LISTENERS]
+        if affected and certificate.material.leaf.key in ("Ed25519", "Ed448"):
             _log.warning(
                 "grpcio clients cannot connect to a certificate with this key: use ECDSA or RSA",
                 key=certificate.material.leaf.key,
                 file=str(certificate.tls.certificate.path),
-                listeners=concerned,
+                listeners=affected,
             )
 
     def _log_expiry(self, certificate: ServerCertificate) -> None:
-        left = certificate.material.not_after - self._clock.now()
-        if left > WARN_BEFORE:
+        remaining = certificate.material.not_after - self._clock.now()
+        if remaining > WARN_BEFORE:
             return
-        expired = left <= timedelta(0)
+        expired = remaining <= timedelta(0)
         now_s = self._clock.monotonic_s()
         logged = self._logged.get(certificate)
         if logged is not None and logged[0] == expired and now_s - logged[1] < REPEAT_S:
             return
         self._logged[certificate] = (expired, now_s)
-        about = {
+        fields = {
             "subject": certificate.material.leaf.subject,
             "not_after": rfc3339(certificate.material.not_after),
             "file": str(certificate.tls.certificate.path),
             "listeners": self._listeners[certificate],
         }
         if expired:
-            _log.error("the certificate has expired: clients refuse it", **about)
+            _log.error("the certificate has expired: clients refuse it", **fields)
         else:
-            _log.warning("the certificate expires soon", days_left=left.days, **about)
+            _log.warning("the certificate expires soon", days_left=remaining.days, **fields)
 
 
 class _ExpiryCollector(Collector):
     """The expiry of each listener's certificate, read at each scrape."""
 
     def __init__(self, certificates: Mapping[ListenerName, ServerCertificate]) -> None:
-        self._identities = certificates
+        self._certificates = certificates
 
     def collect(self) -> Iterator[Metric]:
         """Return the metric."""
@@ -153,6 +153,6 @@ class _ExpiryCollector(Collector):
             "First expiry of a certificate in a listener's chain",
             labels=["listener"],
         )
-        for name, certificate in self._identities.items():
+        for name, certificate in self._certificates.items():
             family.add_metric([name], certificate.material.not_after.timestamp())
         yield family

@@ -22,7 +22,7 @@ def listen_on(address: Address) -> socket.socket:
         )[0][0]
         listener = socket.socket(family, socket.SOCK_STREAM)
     except UnicodeError as error:
-        # The name has invalid characters or lengths, so that no server was asked.
+        # The name has invalid characters or lengths, so no DNS query was sent.
         raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
     except OSError as error:
         raise _with_address(error, address) from error
@@ -38,5 +38,5 @@ def listen_on(address: Address) -> socket.socket:
 
 
 def _with_address(error: OSError, address: Address) -> OSError:
-    kind = socket.gaierror if isinstance(error, socket.gaierror) else OSError
-    return kind(error.errno, f"cannot listen on {address}: {error.strerror}")
+    error_type = socket.gaierror if isinstance(error, socket.gaierror) else OSError
+    return error_type(error.errno, f"cannot listen on {address}: {error.strerror}")

@@ -1,4 +1,4 @@
-"""Facts about this server that its APIs report. The daemon collects them."""
+"""The identity, addresses, role and health of this server, as its APIs report them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
     Addresses are `host:port`, with `https://` for listeners with TLS, or "" for closed ones. `role`
     is the server's role in replication. Without one, `term` and `lag_seconds` are 0. A primary has
     no lag. `has_copy` is false for a standby whose promotion would lose data. `conflict` explains
-    why this server and another primary refuse each other. `apis` has the optional APIs of the
+    why this server and another primary reject each other. `apis` has the optional APIs of the
     server: `jobs` and `kubernetes`.
     """
 
@@ -37,10 +37,10 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeInfoSource(Protocol):
-    """Provides the current facts. The APIs call it for each request."""
+    """Provides the server's current state. The APIs query it for each request."""
 
     def node_info(self) -> NodeInfo:
-        """Return the facts. Never blocks."""
+        """Return the server's identity, addresses and role. Never blocks."""
         ...
 
     def stopped(self) -> str:
@@ -52,5 +52,5 @@ class NodeInfoSource(Protocol):
         ...
 
     def degraded(self) -> str:
-        """Return what an administrator must repair although the server works, or ""."""
+        """Describe a problem that needs an administrator while the server still works, or ""."""
         ...

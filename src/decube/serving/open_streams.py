@@ -1,4 +1,4 @@
-"""Ends the streams of users who lost their credential or permission, also idle ones.
+"""Terminates streams, also idle ones, whose user has lost the credential or the permission.
 
 One task revalidates all streams of a listener twice a second. Streams are grouped by credential, so
 a round costs one authentication for each credential, however many watches it has:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
 INTERVAL_S: Final = 0.5
-"""With the time in which servers learn of a change, it is less than a second."""
+"""Together with the propagation of a change to all servers, less than a second."""
 UNCHECKED_S_MAX: Final = 5.0
 _WORKERS_MAX: Final = 16
 """Authentications can wait: a standby asks its primary, and a cache miss reads the store."""
@@ -37,7 +37,7 @@ _log = structlog.get_logger("decube.access")
 
 
 class Permit(NamedTuple):
-    """How to revalidate a stream. The functions raise `DecubeError`.
+    """The callbacks that revalidate a stream. They raise `DecubeError`.
 
     Permits with equal `credential` share one call of `authenticate`. It returns a value that
     changes whenever the result of `authorize` can change, such as the version of the roles.
@@ -49,12 +49,12 @@ class Permit(NamedTuple):
 
 
 Revocation = asyncio.Future[DecubeError]
-"""Gets the reason when a stream has to end."""
+"""A future that resolves to the error with which a stream must end."""
 
 
 @dataclass(slots=True)
 class _Group:
-    """The streams of one credential. `due` has those to authorize, with the time since when."""
+    """The streams of one credential. `due` maps unauthorized streams to when they became due."""
 
     permits: dict[Revocation, Permit] = field(default_factory=dict)
     due: dict[Revocation, float] = field(default_factory=dict)
@@ -63,7 +63,7 @@ class _Group:
 
 
 class OpenStreams:
-    """The streams of a listener. `run` revalidates them until it is cancelled."""
+    """The open streams of a listener. `run` revalidates them until it is cancelled."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -72,7 +72,7 @@ class OpenStreams:
         self._checks = 0
 
     def add(self, permit: Permit) -> Revocation:
-        """Revalidate a stream until the returned future is done. Cancel that at the end."""
+        """Revalidate a stream until the returned future is done. Cancel it when the stream ends."""
         revocation: Revocation = asyncio.get_running_loop().create_future()
         group = self._groups.get(permit.credential)
         if group is None:
@@ -109,7 +109,7 @@ class OpenStreams:
             group.is_being_checked = True
             try:
                 await self._check_group(group)
-            except Exception:  # noqa: BLE001 - one defect must not end all checks
+            except Exception:  # noqa: BLE001 - one bug must not end all checks
                 _log.exception("cannot revalidate a stream")
                 for revocation in group.permits:
                     _end(revocation, Internal("internal error: see the server's log"))
@@ -146,7 +146,7 @@ class OpenStreams:
             _end(revocation, error)
 
     async def _count_check(self) -> None:
-        """Let requests run between the checks."""
+        """Yield to the event loop periodically, so that requests are not delayed."""
         self._checks += 1
         if self._checks % _CHECKS_PER_YIELD == 0:
             await asyncio.sleep(0)

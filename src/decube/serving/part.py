@@ -1,7 +1,7 @@
-"""What a part adds to the server: REST routes, gRPC calls and background tasks.
+"""The interface of a part: a feature that adds REST routes, gRPC methods and background tasks.
 
-`part.py` of each part has a subclass of `Part`. The daemon makes one of each enabled part, after
-the etcd port is open. Routes are imported with the part; calls only when the gRPC API is enabled,
+Each part has a subclass of `Part` in its `part.py`. The daemon creates the enabled parts after the
+etcd port is open. Routes are imported with the part; gRPC methods only if the gRPC API is enabled,
 because importing grpcio takes a quarter of a second.
 """
 
@@ -37,17 +37,36 @@ if TYPE_CHECKING:
     FindToken = Callable[[str, str], Awaitable[str]]
 
 
+@dataclass(slots=True)
+class Caller:
+    """The client of a gRPC call, for the handler and the audit log.
+
+    Without access control, `user` is anonymous unless the handler sets it. `authorization` is the
+    metadata of that name, or "". `address` has no port. A handler that has waited awaits `recheck`
+    before it responds, which raises if the token has expired or the permission was revoked.
+    """
+
+    authorization: str
+    address: str
+    recheck: Callable[[], Awaitable[None]]
+    user: User = ANONYMOUS
+
+    def __repr__(self) -> str:
+        return f"Caller(user={self.user.name!r}, address={self.address!r})"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GrpcCall:
-    """The function that answers a call, and the permission that the call needs.
+    """The handler of a gRPC method, and the permission that the method requires.
 
-    `namespace` and `name` are the fields of the request that place the object, such as
-    `pod.namespace`. With `gets_context` the function also gets the call's context, and with
-    `gets_caller` its `Caller`. That of a call with a stream of responses is a `Stream`. `name` can
-    also be a function of the request.
+    `namespace` and `name` are the request fields that identify the object, such as `pod.namespace`;
+    `name` can also be a function of the request. With `gets_context` the handler also receives the
+    gRPC context, and with `gets_caller` the `Caller`. The handler of a server-streaming method is a
+    `Stream`.
 
-    `token` is the field with the token of clients that send no metadata. With `find_token`, the
-    field only names the client, and the function returns the token for this name and IP address.
+    `token` is the request field with the token of clients that send no metadata. With `find_token`,
+    that field only names the client, and `find_token` returns the token for this name and IP
+    address.
     """
 
     run: Call | CallWithContext | CallWithCaller | Stream
@@ -62,7 +81,7 @@ class GrpcCall:
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A background task. It runs until it is cancelled, and starts again if it raises.
+    """A background task. It runs until it is cancelled, and is restarted if it raises.
 
     Only `StartFailure` stops the server.
     """
@@ -72,14 +91,14 @@ class Task:
 
 
 class Part:
-    """A part that adds nothing. Subclasses override what they have."""
+    """The base class of parts. By default a part has no routes, gRPC methods or tasks."""
 
     def rest(self, streams: RestStreams) -> RestRoutes | None:  # noqa: ARG002
         """Return the REST routes. Called once, before the server listens."""
         return None
 
     def grpc(self) -> Mapping[str, GrpcCall]:
-        """Return the gRPC calls by name, such as `CreatePod` or, of another service, `Jobs/Get`.
+        """Return the gRPC methods by name, such as `CreatePod`, or `Jobs/Get` in another service.
 
         Called once, in a thread, as it may import grpcio.
         """
@@ -90,28 +109,7 @@ class Part:
         return ()
 
     async def wait_until_ready(self) -> None:
-        """Return when clients can use the part, or after a limited time. The tasks run."""
+        """Wait, for a limited time, until clients can use the part. Its tasks are running."""
 
     async def close(self) -> None:
-        """End requests that wait for the part's own work. Called while the listeners drain."""
-
-
-# MERGED Who sends a gRPC call.
-
-
-@dataclass(slots=True)
-class Caller:
-    """The user of a call, for its function and the audit log.
-
-    Without access control, `user` is nobody in particular, unless the function sets it.
-    `authorization` is what the caller presented, "" if nothing. `address` has no port. A call that
-    waited awaits `recheck` before it responds. That raises if its token or permission has ended.
-    """
-
-    authorization: str
-    address: str
-    recheck: Callable[[], Awaitable[None]]
-    user: User = ANONYMOUS
-
-    def __repr__(self) -> str:
-        return f"Caller(user={self.user.name!r}, address={self.address!r})"
+        """End requests that wait for the part's background work, while the listeners drain."""

@@ -76,7 +76,7 @@ def check_rules(pod: Pod) -> None:
     from decube.model.metadata import ObjectMeta
     from decube.parts.pods import types as model
 
-    model.check_pod(
+    model.validate_pod(
         model.Pod(
             ObjectMeta(
                 name=pod.get("name", ""),

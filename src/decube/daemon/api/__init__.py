@@ -1,1 +1,1 @@
-"""REST routes of the server itself: index, health, facts and metrics."""
+"""The REST routes of the server itself: index, health, node info and metrics."""

@@ -1,4 +1,4 @@
-"""The page that a browser shows for `/`.
+"""The HTML page for `/`: the shell of the web page.
 
 It has the navigation of the web page, which appears at once. Its content is complete without
 scripts; if the build added the libraries of the web page, they replace it. All links are relative,
@@ -69,43 +69,47 @@ def index_page(node: NodeInfo, reason: str) -> Response:
     """Return the page; `reason` says why the server is unhealthy, "" if it is healthy."""
     width = max(len(command) for command, _ in COMMANDS)
     nonce = _IDS.token()
-    place = f"web/{version()}"
-    facts = {
+    base_path = f"web/{version()}"
+    variables = {
         "node": escape(node.node_id),
         "tone": "bad" if reason else "good",
         "health": "Unhealthy" if reason else "Healthy",
     }
     page = _PAGE.substitute(
-        facts,
+        variables,
         reason=escape(f": {reason}" if reason else ""),
         version=escape(node.version),
         kind=' class="app"' if is_complete() else "",
         nonce=nonce,
         style=style(),
         apis=" ".join(node.apis),
-        modules=_modules(place, nonce) if is_complete() else "",
-        frame=frame().substitute(facts) if is_complete() else "",
+        modules=_modules(base_path, nonce) if is_complete() else "",
+        frame=frame().substitute(variables) if is_complete() else "",
         links="".join(
-            f'<li class="card"><a href="{path}">{name}</a><br>{text}</li>\n'
-            for path, name, text in _LINKS
+            f'<li class="card"><a href="{path}">{name}</a><br>{description}</li>\n'
+            for path, name, description in _LINKS
         ),
         commands="\n".join(
-            f'decube {command:{width}}  <span class="soft"># {text}</span>'
-            for command, text in COMMANDS
+            f'decube {command:{width}}  <span class="soft"># {description}</span>'
+            for command, description in COMMANDS
         ),
     )
-    return Response(_OK, page.encode(), (*_HEADERS, _policy(nonce)))
+    return Response(_OK, page.encode(), (*_HEADERS, _content_security_policy(nonce)))
 
 
-def _modules(place: str, nonce: str) -> str:
-    """Return what starts the web page. Its modules load together, not one after the other."""
-    links = (f'<link rel="modulepreload" href="{place}/{one}">\n' for one in start_modules())
-    start = f'<script type="module" src="{place}/start.js" id="start" nonce="{nonce}"></script>\n'
+def _modules(base_path: str, nonce: str) -> str:
+    """Return the tags that preload all modules in parallel and start the web page."""
+    links = (
+        f'<link rel="modulepreload" href="{base_path}/{module}">\n' for module in start_modules()
+    )
+    start = (
+        f'<script type="module" src="{base_path}/start.js" id="start" nonce="{nonce}"></script>\n'
+    )
     return "".join((*links, start))
 
 
-def _policy(nonce: str) -> Header:
-    """Return what the page may load. Its scripts can give the nonce to a style of their own."""
+def _content_security_policy(nonce: str) -> Header:
+    """Return the Content-Security-Policy header. Scripts reuse the nonce for their styles."""
     return (
         b"content-security-policy",
         "default-src 'none'; script-src 'self'; connect-src 'self'; img-src 'self' data:; "

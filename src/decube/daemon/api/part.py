@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class NodePart(Part):
-    """Index, health, facts and metrics of this server."""
+    """The part that serves index, health, node info and metrics."""
 
     def __init__(self, node: NodeInfoSource, metrics: CollectorRegistry) -> None:
         self._routes = NodeRoutes(node, metrics)

@@ -32,11 +32,12 @@ if TYPE_CHECKING:
 
 
 class Backend(NamedTuple):
-    """`store` is for the application: on a standby it forwards writes to the primary.
+    """An open store, with the operations that only some backends have.
 
-    `own` is the server's own copy. `exposure` returns what access control cannot protect; an
-    external etcd has it. The other fields are for an embedded store, `logs` and `secrets` also for
-    TiKV.
+    `store` is for the application: on a standby it forwards writes to the primary. `own` is the
+    server's local copy. For an external etcd, `exposure` returns a warning about data that access
+    control cannot protect. The other fields are for an embedded store; `logs` and `secrets` also
+    for TiKV.
     """
 
     store: Store
@@ -47,7 +48,7 @@ class Backend(NamedTuple):
     restore: Restore | None = None
     # Writes a few rows of the server itself although the quota is exhausted.
     write_anyway: Callable[[Txn], Awaitable[TxnResult]] | None = None
-    troubles: StoreErrors | None = None
+    store_errors: StoreErrors | None = None
     was_primary: bool = False
     # Called when clients can renew their leases.
     start_leases: Callable[[], None] | None = None
@@ -57,19 +58,19 @@ class Backend(NamedTuple):
     requires_users: Callable[[], bool] = bool
 
     def is_standby(self) -> bool:
-        """Return whether another server has the current data."""
+        """Return whether this server is a replication standby."""
         return self.replication is not None and self.replication.store.is_standby
 
 
 async def open_backend(
-    directory: DataDirectory, listeners: Listeners, facts: NodeState, resources: AsyncExitStack
+    directory: DataDirectory, listeners: Listeners, node: NodeState, resources: AsyncExitStack
 ) -> Backend:
     """Open the store, and for an embedded store the ports that the Rust core serves."""
-    settings = facts.settings
+    settings = node.settings
     if settings.store.backend == "cluster":
         from decube.daemon.backends.cluster import open_cluster  # noqa: PLC0415 - only this backend
 
-        cluster = await open_cluster(directory.path, facts, resources)
+        cluster = await open_cluster(directory.path, node, resources)
         resources.push_async_callback(listeners.drain)
         return Backend(cluster, cluster)
     if settings.store.backend == "etcd":
@@ -88,19 +89,19 @@ async def open_backend(
         from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on etcd
         from decube.daemon.backends.tikv import open_tikv  # noqa: PLC0415 - only this backend
 
-        tikv = await open_tikv(facts, listeners, resources)
+        tikv = await open_tikv(node, listeners, resources)
         resources.push_async_callback(listeners.drain)
         return Backend(tikv, tikv, logs=logs, secrets=ServerSecrets(tikv, tikv.txn))
     embedded = await open_embedded(settings, directory.path)
     resources.push_async_callback(embedded.close)
-    facts.health = StoreHealth(embedded)
+    node.health = StoreHealth(embedded)
     replication = None
     if not replicates(settings):
-        _refuse_standby(embedded)
+        _reject_standby_data(embedded)
     else:
-        replication = await _replicate(embedded, listeners, facts)
+        replication = await _start_replication(embedded, listeners, node)
         resources.push_async_callback(replication.store.close)
-    secrets = await _protect(embedded, directory.path)
+    secrets = await _renew_server_secrets(embedded, directory.path)
     resources.push_async_callback(listeners.drain)
     listeners.drain_etcd(await listeners.open_etcd(embedded.serve_etcd))
     return Backend(
@@ -110,7 +111,7 @@ async def open_backend(
         logs=logs,
         restore=replication.restore if replication else embedded.restore,
         write_anyway=partial(embedded.txn, beyond_quota=True),
-        troubles=embedded.troubles,
+        store_errors=embedded.troubles,
         was_primary=replication is None and embedded.is_primary(),
         start_leases=embedded.start_leases,
         replication=replication,
@@ -119,8 +120,8 @@ async def open_backend(
     )
 
 
-async def _protect(store: EmbeddedStore, data_directory: Path) -> ServerSecrets:
-    """Make sure that no client knows a secret of the servers, before one can connect."""
+async def _renew_server_secrets(store: EmbeddedStore, data_directory: Path) -> ServerSecrets:
+    """Replace any server secret that a client could know, before clients can connect."""
     from decube.access.server_secrets import ServerSecrets  # noqa: PLC0415 - not on other backends
     from decube.access.state import KEPT_FILE  # noqa: PLC0415
 
@@ -133,8 +134,8 @@ async def _protect(store: EmbeddedStore, data_directory: Path) -> ServerSecrets:
     return secrets
 
 
-def _refuse_standby(store: EmbeddedStore) -> None:
-    """Refuse to serve the store of a standby without that role: every write would fail."""
+def _reject_standby_data(store: EmbeddedStore) -> None:
+    """Reject a standby's data if replication is off, because every write would fail."""
     if store.statistics()["standby"]:
         raise Invalid(
             "the data directory belongs to a standby, which accepts no writes: start it with"
@@ -143,8 +144,10 @@ def _refuse_standby(store: EmbeddedStore) -> None:
         )
 
 
-async def _replicate(store: EmbeddedStore, listeners: Listeners, facts: NodeState) -> Membership:
+async def _start_replication(
+    store: EmbeddedStore, listeners: Listeners, node: NodeState
+) -> Membership:
     replication = await listeners.open_peers(store)
-    await replication.find_role()
-    facts.leadership = facts.replication = replication
+    await replication.resolve_role()
+    node.leadership = node.replication = replication
     return replication

@@ -40,26 +40,28 @@ if TYPE_CHECKING:
 
 _log = structlog.get_logger("decube.daemon")
 _INTERVAL_S: Final = 1.0
-_ANSWER_S_MAX: Final = 2.0
+_READ_TIMEOUT_S: Final = 2.0
 _READ: Final = RangeRequest(range=KeyRange(b"/decube/leader"))
 _SYSTEM_CLOCK: Final = SystemClock()
 
 
-async def open_cluster(directory: Path, facts: NodeState, resources: AsyncExitStack) -> RemoteStore:
+async def open_cluster(directory: Path, node: NodeState, resources: AsyncExitStack) -> RemoteStore:
     """Run the member until `resources` close, and return the store once it can be written.
 
     Raises `StartFailure` if the data directory belongs to an embedded store.
     """
-    settings = facts.settings
-    _refuse_embedded_data(settings, directory)
+    settings = node.settings
+    _reject_embedded_data(settings, directory)
     # The machines may wait for each other for a while, which must be visible.
-    wanted = settings.logging
-    logging.configure(level=wanted.level, form=wanted.format, output=wanted.output)
-    own = find_local_member(settings)
-    derived = await asyncio.to_thread(derive_certificates, settings, own, directory)
-    options = manager_options(settings, own, directory, derived)
+    log_settings = settings.logging
+    logging.configure(
+        level=log_settings.level, form=log_settings.format, output=log_settings.output
+    )
+    local = find_local_member(settings)
+    derived = await asyncio.to_thread(derive_certificates, settings, local, directory)
+    options = manager_options(settings, local, directory, derived)
     tls = client_tls(settings, derived)
-    manager = await Manager.open(options, surroundings(settings, own, directory, tls))
+    manager = await Manager.open(options, surroundings(settings, local, directory, tls))
     resources.push_async_callback(manager.close)
     group = await resources.enter_async_context(asyncio.TaskGroup())
     tasks = [
@@ -67,17 +69,17 @@ async def open_cluster(directory: Path, facts: NodeState, resources: AsyncExitSt
         for task in manager.tasks()
     ]
     resources.callback(lambda: [task.cancel() for task in tasks])
-    _log.info("waits for the cluster", machine=own.name, machines=options.size)
+    _log.info("waits for the cluster", machine=local.name, machines=options.size)
     await manager.wait_until_running()
     store = RemoteStore(await _remote_options(settings, manager, tls))
     resources.push_async_callback(store.close)
-    facts.etcd_address = options.member.client_url.removeprefix("http://")
-    facts.peer_address = str(own.peer)
+    node.etcd_address = options.member.client_url.removeprefix("http://")
+    node.peer_address = str(local.peer)
     health = ClusterHealth(store, manager)
-    facts.health = health
-    facts.cluster = manager.service
-    checking = group.create_task(health.run(), name="cluster-health")
-    resources.callback(checking.cancel)
+    node.health = health
+    node.cluster = manager.service
+    polling = group.create_task(health.run(), name="cluster-health")
+    resources.callback(polling.cancel)
     return store
 
 
@@ -85,25 +87,25 @@ async def _remote_options(
     settings: Settings, manager: Manager, tls: ClientTls | None
 ) -> RemoteOptions:
     """Return all members as endpoints, this machine's first."""
-    own = manager.context.options.local_url
-    listed = await manager.context.members.members(own)
-    others = {url for member in listed.members for url in member.client_urls}
-    others.discard(manager.context.options.member.client_url)
-    named = settings.store
+    local = manager.context.options.local_url
+    member_list = await manager.context.members.members(local)
+    other_urls = {url for member in member_list.members for url in member.client_urls}
+    other_urls.discard(manager.context.options.member.client_url)
+    config = settings.store
     credentials = None
-    if named.username:
-        credentials = Credentials(username=named.username, password=named.password)
+    if config.username:
+        credentials = Credentials(username=config.username, password=config.password)
     return RemoteOptions(
-        endpoints=(own, *sorted(others)),
+        endpoints=(local, *sorted(other_urls)),
         tls=TlsOptions(ca_file=tls.ca_file, cert_file=tls.cert_file, key_file=tls.key_file)
         if tls
         else None,
         credentials=credentials,
-        request_timeout_s=named.request_timeout.seconds,
+        request_timeout_s=config.request_timeout.seconds,
     )
 
 
-def _refuse_embedded_data(settings: Settings, directory: Path) -> None:
+def _reject_embedded_data(settings: Settings, directory: Path) -> None:
     log, _ = log_directories(settings, directory)
     if not log.is_dir() or not any(file.suffix == ".log" for file in log.iterdir()):
         return
@@ -118,7 +120,11 @@ def _refuse_embedded_data(settings: Settings, directory: Path) -> None:
 
 
 class ClusterHealth:
-    """The last answer of the cluster."""
+    """The result of the last probe of the cluster. `run` polls, so health checks never wait.
+
+    The probe is a linearizable read. It fails without a quorum, also on a machine that is
+    partitioned and does not know it yet.
+    """
 
     def __init__(self, store: Store, manager: Manager, clock: Clock = _SYSTEM_CLOCK) -> None:
         self._store = store
@@ -128,7 +134,7 @@ class ClusterHealth:
         self._alarm = ""
 
     def stopped(self) -> str:
-        """Return why the cluster does not answer, or ""."""
+        """Return why the cluster is unavailable, or ""."""
         return self._stopped
 
     def alarm(self) -> str:
@@ -136,15 +142,15 @@ class ClusterHealth:
         return self._alarm
 
     async def run(self) -> None:
-        """Ask until cancelled."""
+        """Probe the cluster until cancelled."""
         while True:
-            self._stopped = await self._problem()
-            self._alarm = await self._raised()
+            self._stopped = await self._probe()
+            self._alarm = await self._poll_alarm()
             await self._clock.sleep(_INTERVAL_S)
 
-    async def _problem(self) -> str:
+    async def _probe(self) -> str:
         try:
-            async with asyncio.timeout(_ANSWER_S_MAX):
+            async with asyncio.timeout(_READ_TIMEOUT_S):
                 await self._store.range(_READ)
         except TimeoutError:
             return self._reason("the cluster has no majority that this server reaches")
@@ -152,14 +158,14 @@ class ClusterHealth:
             return self._reason(error.message)
         return ""
 
-    def _reason(self, otherwise: str) -> str:
-        """Return what the manager knows, because it names the machine and the cause."""
-        return self._manager.context.machines.card.reason or otherwise
+    def _reason(self, fallback: str) -> str:
+        """Prefer the manager's reason, which names the machine and the cause."""
+        return self._manager.context.machines.card.reason or fallback
 
-    async def _raised(self) -> str:
+    async def _poll_alarm(self) -> str:
         context = self._manager.context
         try:
-            found = await context.members.alarms(context.options.local_url)
+            response = await context.members.alarms(context.options.local_url)
         except DecubeError:
             return self._alarm
-        return next((alarm.alarm for alarm in found.alarms if alarm.alarm == "NOSPACE"), "")
+        return next((alarm.alarm for alarm in response.alarms if alarm.alarm == "NOSPACE"), "")

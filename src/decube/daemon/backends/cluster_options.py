@@ -46,11 +46,12 @@ class ClusterTls(NamedTuple):
 
 
 def derive_certificates(
-    settings: Settings, own: LocalMember, data_directory: Path
+    settings: Settings, local: LocalMember, data_directory: Path
 ) -> ClusterTls | None:
-    """Write the CA of the cluster's secret. None if all servers are on one machine.
+    """Derive the cluster's CA from `cluster.secret` and write it. None for a single machine.
 
-    Blocks for the disk. Raises `Invalid` if the files cannot be written.
+    Every machine derives the same CA and issues its own certificates, so no file has to be
+    distributed. Blocks for the disk. Raises `Invalid` if the files cannot be written.
     """
     if not secures_members(settings):
         return None
@@ -59,7 +60,7 @@ def derive_certificates(
     )
     node = settings.node
     advertised = node.advertise_host or node.advertise_address.rpartition(":")[0].strip("[]")
-    hosts = (own.peer.host, advertised or node.listen_address.host, *_LOCAL)
+    hosts = (local.peer.host, advertised or node.listen_address.host, *_LOCAL)
     return ClusterTls(
         AuthorityOptions(
             certificate=ca.certificate,
@@ -71,27 +72,27 @@ def derive_certificates(
 
 
 def manager_options(
-    settings: Settings, own: LocalMember, data_directory: Path, derived: ClusterTls | None
+    settings: Settings, local: LocalMember, data_directory: Path, derived: ClusterTls | None
 ) -> ManagerOptions:
     """Return the options of the manager. `derived` are the certificates between the machines."""
     has_tls = settings.security.tls_enabled or derived is not None
     scheme = "https" if has_tls else "http"
     listen = settings.node.listen_address
     advertised = settings.node.advertise_address or str(
-        Address(settings.node.advertise_host or own.peer.host, listen.port)
+        Address(settings.node.advertise_host or local.peer.host, listen.port)
         if listen.is_any
         else listen
     )
     directory = data_directory / DIRECTORY
     etcd = settings.etcd
     member = MemberOptions(
-        name=own.name,
+        name=local.name,
         directory=Path(etcd.data_dir).expanduser().absolute() if etcd.data_dir else directory,
         wal_directory=Path(etcd.wal_dir).expanduser().absolute() if etcd.wal_dir else None,
-        listen_client_urls=(f"{scheme}://{_exact(listen)}",),
+        listen_client_urls=(f"{scheme}://{_without_localhost(listen)}",),
         client_url=f"{scheme}://{advertised}",
-        listen_peer_url=f"{scheme}://{_listening(own.peer)}",
-        peer_url=f"{scheme}://{own.peer}",
+        listen_peer_url=f"{scheme}://{_listen_address(local.peer)}",
+        peer_url=f"{scheme}://{local.peer}",
         client_tls=derived.files.server if derived else _tls(settings, "etcd"),
         peer_tls=derived.files.peer if derived else _tls(settings, "peer"),
         tuning=_tuning(settings),
@@ -99,7 +100,9 @@ def manager_options(
     return ManagerOptions(
         directory=directory / "manager",
         member=member,
-        local_url=member.client_url if has_tls else f"{scheme}://{_exact(listen.reachable)}",
+        local_url=member.client_url
+        if has_tls
+        else f"{scheme}://{_without_localhost(listen.reachable)}",
         size=len(settings.node.peer_addresses),
         binary=Path(settings.cluster.etcd_binary) if settings.cluster.etcd_binary else None,
         binaries=(settings.cluster.etcd_binaries,) if settings.cluster.etcd_binaries else (),
@@ -111,39 +114,39 @@ def manager_options(
 
 
 def surroundings(
-    settings: Settings, own: LocalMember, data_directory: Path, tls: ClientTls | None
+    settings: Settings, local: LocalMember, data_directory: Path, tls: ClientTls | None
 ) -> Surroundings:
-    """Return what the manager works with. Raises `Invalid` for certificates and secrets."""
+    """Return the dependencies of the manager. Raises `Invalid` for certificates and secrets."""
     gossip = [_gossip_address(peer) for peer in settings.node.peer_addresses]
-    wanted = settings.snapshot
+    snapshots = settings.snapshot
     backups = BackupSettings(
-        interval=wanted.interval if wanted.enabled else Duration(0),
-        location=wanted.location,
-        retention_count=wanted.retention_count,
-        compression=wanted.compression,
-        recipients=wanted.encryption.recipients,
-        identity_file=wanted.encryption.identity_file,
-        metadata_credentials=wanted.metadata_credentials,
+        interval=snapshots.interval if snapshots.enabled else Duration(0),
+        location=snapshots.location,
+        retention_count=snapshots.retention_count,
+        compression=snapshots.compression,
+        recipients=snapshots.encryption.recipients,
+        identity_file=snapshots.encryption.identity_file,
+        metadata_credentials=snapshots.metadata_credentials,
     )
     user = None
     if settings.store.username:
         user = EtcdUser(settings.store.username, settings.store.password)
     return Surroundings(
         gossip=GossipOptions(
-            listen=str(_listening(_gossip_address(own.peer))),
-            advertise=str(_gossip_address(own.peer)),
+            listen=str(_listen_address(_gossip_address(local.peer))),
+            advertise=str(_gossip_address(local.peer)),
             label="decube",
             keys=tuple(map(key_of, configured_secrets(settings.cluster))),
         ),
         discovery=open_discovery(
-            DiscoverySettings(initial_peers=tuple(map(str, gossip))), own.peer.port
+            DiscoverySettings(initial_peers=tuple(map(str, gossip))), local.peer.port
         ),
         members=EtcdMembers(Gateway(tls), user),
         backups=open_backups(
             backups,
             data_directory / DIRECTORY / "manager",
             None,
-            parent=BACKUPS if wanted.location else "",
+            parent=BACKUPS if snapshots.location else "",
         ),
         backup_settings=backups,
     )
@@ -198,13 +201,13 @@ def _gossip_address(peer: Address) -> Address:
     return Address(peer.host, peer.port + GOSSIP_PORT_DISTANCE)
 
 
-def _listening(address: Address) -> Address:
-    """Return where to listen for an entry: its IP address, or all interfaces for a name."""
+def _listen_address(address: Address) -> Address:
+    """Return the listen address for a peer entry: its IP, or all interfaces for a name."""
     if address.is_ip:
         return address
     return Address("127.0.0.1" if address.is_loopback else ALL_INTERFACES, address.port)
 
 
-def _exact(address: Address) -> Address:
-    """Return an address that etcd can listen on, which takes no names but localhost."""
+def _without_localhost(address: Address) -> Address:
+    """Replace `localhost` by 127.0.0.1, for a URL that etcd listens on."""
     return Address("127.0.0.1", address.port) if address.host == "localhost" else address

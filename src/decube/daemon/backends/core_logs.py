@@ -17,41 +17,41 @@ if TYPE_CHECKING:
 
     Event = tuple[float, str, str, str, Mapping[str, object]]
 
-_EARLY_EVENTS_MAX: Final = 1000
+_BUFFERED_EVENTS_MAX: Final = 1000
 _CORE_LEVELS: Final = {"warning": "warn"}
 
 
 class CoreLogRelay:
-    """Keeps events until `connect`, then forwards them. Used on one event loop."""
+    """Buffers log events of the Rust core until `connect`, then forwards them."""
 
     def __init__(self, level: str) -> None:
-        self._early: deque[Event] = deque(maxlen=_EARLY_EVENTS_MAX)
+        self._buffered: deque[Event] = deque(maxlen=_BUFFERED_EVENTS_MAX)
         self._connected = False
         self._logs: CoreLogs | None = None
         try:
-            self._logs = CoreLogs.open(_CORE_LEVELS.get(level, level), self._take)
+            self._logs = CoreLogs.open(_CORE_LEVELS.get(level, level), self._on_event)
         except Invalid:
             # Only one server of a process can collect them, and another one does.
             return
 
     def connect(self) -> None:
-        """Forward the kept events, and each later event immediately."""
+        """Forward the buffered events, and each later event immediately."""
         from decube.kit.logging import forward  # noqa: PLC0415 - not before the etcd port is up
 
         self._connected = True
-        while self._early:
-            forward(*self._early.popleft())
+        while self._buffered:
+            forward(*self._buffered.popleft())
 
     def close(self) -> None:
         """Forward the last events."""
         if self._logs is not None:
             self._logs.close()
 
-    def _take(
+    def _on_event(
         self, wall_s: float, level: str, target: str, event: str, fields: Mapping[str, object]
     ) -> None:
         if not self._connected:
-            self._early.append((wall_s, level, target, event, fields))
+            self._buffered.append((wall_s, level, target, event, fields))
             return
         from decube.kit.logging import forward  # noqa: PLC0415 - imported by `connect`
 

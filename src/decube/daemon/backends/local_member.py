@@ -1,4 +1,4 @@
-"""Finds this machine among those of a cluster, which all have the same file."""
+"""Identifies this machine among the members of a cluster, which all share one configuration."""
 
 from __future__ import annotations
 
@@ -16,29 +16,33 @@ if TYPE_CHECKING:
 
 
 class LocalMember(NamedTuple):
-    """This server's entry in `node.peer_addresses`, and the name that follows from it."""
+    """This server's entry in `node.peer_addresses`, and its member name."""
 
     peer: Address
     name: str
 
 
 def find_local_member(settings: Settings) -> LocalMember:
-    """Return this machine. Blocks while names are resolved. Raises `StartFailure`."""
+    """Find this machine's entry. Blocks for DNS. Raises `StartFailure`."""
     peers = settings.node.peer_addresses
-    given = settings.cluster.own_address
-    own = [peer for peer in peers if str(peer) == given] if given else _on_this_machine(peers)
-    if len(own) != 1:
-        found = "none" if not own else "several"
+    configured = settings.cluster.own_address
+    matches = (
+        [peer for peer in peers if str(peer) == configured]
+        if configured
+        else _local_addresses(peers)
+    )
+    if len(matches) != 1:
+        problem = "none" if not matches else "several"
         raise StartFailure(
-            f"{found} of node.peer_addresses is this machine: {', '.join(map(str, peers))}",
+            f"{problem} of node.peer_addresses is this machine: {', '.join(map(str, peers))}",
             ExitCode.CANNOT_LISTEN,
             hint="set cluster.own_address to the entry of this server",
         )
-    (peer,) = own
+    (peer,) = matches
     return LocalMember(peer, member_name(peer, peers))
 
 
-def _on_this_machine(peers: tuple[Address, ...]) -> list[Address]:
+def _local_addresses(peers: tuple[Address, ...]) -> list[Address]:
     if len(peers) == 1:
         return list(peers)
     return [peer for peer in peers if is_own_host(peer.host)]
@@ -46,16 +50,16 @@ def _on_this_machine(peers: tuple[Address, ...]) -> list[Address]:
 
 def member_name(peer: Address, peers: tuple[Address, ...]) -> str:
     """Return the host of a machine, with the port if several machines have that host."""
-    alone = [other.host for other in peers].count(peer.host) == 1
-    return peer.host if alone else f"{peer.host}:{peer.port}"
+    is_unique = [candidate.host for candidate in peers].count(peer.host) == 1
+    return peer.host if is_unique else f"{peer.host}:{peer.port}"
 
 
-def with_member_identity(loaded: Loaded, own: LocalMember) -> Loaded:
-    """Return the settings with this machine as `node.id` and `cluster.own_address`.
+def with_member_identity(loaded: Loaded, member: LocalMember) -> Loaded:
+    """Return the settings with this member as `node.id` and `cluster.own_address`.
 
-    The file can have another id. With the address, no name is resolved again.
+    The shared file can have another id. With the address, no name has to be resolved again.
     """
     settings = loaded.settings
-    node = msgspec.structs.replace(settings.node, id=own.name)
-    cluster = msgspec.structs.replace(settings.cluster, own_address=str(own.peer))
+    node = msgspec.structs.replace(settings.node, id=member.name)
+    cluster = msgspec.structs.replace(settings.cluster, own_address=str(member.peer))
     return Loaded(msgspec.structs.replace(settings, node=node, cluster=cluster), loaded.origins)

@@ -1,4 +1,4 @@
-"""Opens the configured store, and turns failures into errors of the start."""
+"""Opens an embedded store or connects to etcd, and translates errors into `StartFailure`."""
 
 from __future__ import annotations
 
@@ -36,17 +36,17 @@ def find_log_directory(directory: Path) -> Path:
     Raises `NotFound` if there is no log.
     """
     directory = directory.expanduser().absolute()
-    below, _ = log_directories(Settings(), directory)
-    for place in (below, directory):
+    default_directory, _ = log_directories(Settings(), directory)
+    for candidate in (default_directory, directory):
         try:
-            if any(file.suffix == ".log" for file in place.iterdir()):
-                return place
+            if any(file.suffix == ".log" for file in candidate.iterdir()):
+                return candidate
         except (FileNotFoundError, NotADirectoryError):
             continue
         except PermissionError as error:
-            raise Denied(f"cannot read {place}: run this command as its owner") from error
+            raise Denied(f"cannot read {candidate}: run this command as its owner") from error
     raise NotFound(
-        f"there is no log of a store in {directory}, nor in {below}",
+        f"there is no log of a store in {directory}, nor in {default_directory}",
         hint="give the data directory of a server, or the directory of its log",
     )
 
@@ -80,7 +80,7 @@ async def open_embedded(settings: Settings, data_directory: Path) -> EmbeddedSto
     options = msgspec.structs.replace(embedded_options(settings, data_directory), leases_wait=True)
     for directory in (options.checkpoint_dir, options.log_dir):
         if directory is not None:
-            _make(directory)
+            _create_directory(directory)
     try:
         return await EmbeddedStore.open(options)
     except DecubeError as error:
@@ -96,28 +96,28 @@ async def open_remote(settings: Settings) -> RemoteStore:
         TlsOptions,
     )
 
-    named = settings.store
+    config = settings.store
     tls = None
-    if named.ca_file or named.cert_file:
+    if config.ca_file or config.cert_file:
         tls = TlsOptions(
-            ca_file=Path(named.ca_file) if named.ca_file else None,
-            cert_file=Path(named.cert_file) if named.cert_file else None,
-            key_file=Path(named.key_file) if named.key_file else None,
+            ca_file=Path(config.ca_file) if config.ca_file else None,
+            cert_file=Path(config.cert_file) if config.cert_file else None,
+            key_file=Path(config.key_file) if config.key_file else None,
         )
     credentials = None
-    if named.username:
-        credentials = Credentials(username=named.username, password=named.password)
+    if config.username:
+        credentials = Credentials(username=config.username, password=config.password)
     store = RemoteStore(
         RemoteOptions(
-            endpoints=named.endpoints,
+            endpoints=config.endpoints,
             tls=tls,
             credentials=credentials,
-            request_timeout_s=named.request_timeout.seconds,
+            request_timeout_s=config.request_timeout.seconds,
         )
     )
     reason = "no answer"
     try:
-        async with asyncio.timeout(named.connect_timeout.seconds):
+        async with asyncio.timeout(config.connect_timeout.seconds):
             while True:
                 try:
                     await store.status()
@@ -128,8 +128,8 @@ async def open_remote(settings: Settings) -> RemoteStore:
     except TimeoutError:
         await store.close()
         raise StartFailure(
-            f"the etcd endpoints {', '.join(named.endpoints)} cannot be reached within "
-            f"{named.connect_timeout.short}: {reason}",
+            f"the etcd endpoints {', '.join(config.endpoints)} cannot be reached within "
+            f"{config.connect_timeout.short}: {reason}",
             ExitCode.STORE_UNREACHABLE,
             hint="check that etcd runs there and that store.endpoints is correct; after a network "
             "failure, start again",
@@ -139,7 +139,7 @@ async def open_remote(settings: Settings) -> RemoteStore:
         raise
 
 
-def _make(directory: Path) -> None:
+def _create_directory(directory: Path) -> None:
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
@@ -147,7 +147,7 @@ def _make(directory: Path) -> None:
 
 
 def _start_failure(error: DecubeError, directory: Path) -> DecubeError:
-    """Return the error of the start for an error of the engine."""
+    """Translate an error of the engine into a `StartFailure` where one applies."""
     reason = error.details.get("reason")
     if isinstance(error, Unavailable) and reason == "locked":
         return in_use_failure(directory, error.details.get("pid", "unknown"))

@@ -29,21 +29,21 @@ _TAKEOVER_S_MAX: Final = 4.0
 
 
 async def open_tikv(
-    facts: NodeState, listeners: Listeners, resources: AsyncExitStack
+    node: NodeState, listeners: Listeners, resources: AsyncExitStack
 ) -> RemoteStore:
     """Open the port and connect to it. Raises `StartFailure`."""
-    settings = facts.settings
+    settings = node.settings
     port = await listeners.open_etcd(lambda listener: _open_port(settings, listener))
     resources.push_async_callback(port.stop)
     tls = core_tls(settings, "etcd")
-    own = None
+    client_tls = None
     if tls is not None:
-        own = TlsOptions(ca_file=tls.ca_file, cert_file=tls.cert_file, key_file=tls.key_file)
+        client_tls = TlsOptions(ca_file=tls.ca_file, cert_file=tls.cert_file, key_file=tls.key_file)
     store = RemoteStore(
         RemoteOptions(
             # A certificate is valid for the advertised address.
-            endpoints=(facts.etcd_address if tls else port.address,),
-            tls=own,
+            endpoints=(node.etcd_address if tls else port.address,),
+            tls=client_tls,
             identify=port.identify,
             request_timeout_s=settings.store.request_timeout.seconds,
             backend="tikv",
@@ -54,14 +54,14 @@ async def open_tikv(
 
 
 async def _open_port(settings: Settings, listener: EtcdListenerOptions) -> TikvPort:
-    named = settings.store
+    config = settings.store
     options = TikvOptions(
-        endpoints=named.endpoints,
-        ca_file=_path(named.ca_file),
-        cert_file=_path(named.cert_file),
-        key_file=_path(named.key_file),
-        timeout_s=named.request_timeout.seconds,
-        takeover_s=min(named.leader_ttl.seconds, _TAKEOVER_S_MAX),
+        endpoints=config.endpoints,
+        ca_file=_path(config.ca_file),
+        cert_file=_path(config.cert_file),
+        key_file=_path(config.key_file),
+        timeout_s=config.request_timeout.seconds,
+        takeover_s=min(config.leader_ttl.seconds, _TAKEOVER_S_MAX),
         txn_operations_max=settings.etcd.max_txn_ops,
         secret=secrets.token_hex(_SECRET_BYTES).encode(),
     )
@@ -71,11 +71,11 @@ async def _open_port(settings: Settings, listener: EtcdListenerOptions) -> TikvP
         if error.details.get("reason") != "unreachable":
             raise
         raise StartFailure(
-            f"{error.message}; its placement drivers are {', '.join(named.endpoints)}",
+            f"{error.message}; its placement drivers are {', '.join(config.endpoints)}",
             ExitCode.STORE_UNREACHABLE,
             hint="check that the cluster runs and that store.endpoints is correct",
         ) from error
 
 
-def _path(text: str) -> Path | None:
-    return Path(text) if text else None
+def _path(value: str) -> Path | None:
+    return Path(value) if value else None

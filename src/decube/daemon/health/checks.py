@@ -2,8 +2,8 @@
 
 There are two problems, with different remedies:
 
-* The store refuses writes after an IO error. Only a restart helps, and the server exits for it.
-* The alarm NOSPACE is raised. Writes are refused until an operator frees space and disarms it. A
+* The store rejects writes after an IO error. Only a restart helps, and the server exits for it.
+* The alarm NOSPACE is raised. Writes are rejected until an operator frees space and disarms it. A
   restart does not help, and interrupts the reads and deletes that still work. Checks that restart
   a server exclude this alarm.
 
@@ -47,7 +47,7 @@ class StoreHealth:
         self._store = store
 
     def stopped(self) -> str:
-        """Return why the store refuses writes until it is opened again, or ""."""
+        """Return why the store rejects writes until it is opened again, or ""."""
         try:
             latched, _ = self._store.troubles()
         except DecubeError as error:

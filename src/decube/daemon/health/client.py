@@ -1,4 +1,4 @@
-"""Asks the server on a data directory for its health. Imports little, because checks run often."""
+"""Queries the health socket of a data directory. Imports little, because probes run often."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 SOCKET_FILE: Final = "health.sock"
 TIMEOUT_S: Final = 5.0
-_ANSWER_BYTES_MAX: Final = 4096
+_RESPONSE_BYTES_MAX: Final = 4096
 
 
 def query_health(directory: Path, excluded: str) -> str:
@@ -26,8 +26,8 @@ def query_health(directory: Path, excluded: str) -> str:
             client.settimeout(TIMEOUT_S)
             client.connect(address)
             client.sendall(f"{excluded}\n".encode())
-            with client.makefile(encoding="utf-8") as answer:
-                line = answer.readline(_ANSWER_BYTES_MAX)
+            with client.makefile(encoding="utf-8") as response:
+                line = response.readline(_RESPONSE_BYTES_MAX)
     except TimeoutError as error:
         raise Unavailable(f"the server on {directory} does not answer") from error
     except OSError as error:

@@ -29,7 +29,7 @@ _log = structlog.get_logger("decube.daemon")
 
 
 class HealthSocket:
-    """Answers health checks until it is cancelled."""
+    """Serves health checks on a Unix socket until it is cancelled."""
 
     def __init__(self, directory: Path, server: NodeInfoSource) -> None:
         self._directory = directory
@@ -47,13 +47,13 @@ class HealthSocket:
             return
         try:
             async with await asyncio.start_unix_server(
-                self._answer, sock=listener, **KEEP_FILE
+                self._respond, sock=listener, **KEEP_FILE
             ) as server:
                 await server.serve_forever()
         finally:
             path.unlink(missing_ok=True)
 
-    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, ValueError, TimeoutError):
             async with asyncio.timeout(TIMEOUT_S):
                 excluded = (await reader.readline()).decode().strip()

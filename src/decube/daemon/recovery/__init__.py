@@ -1,1 +1,1 @@
-"""Corrects a store that went back in time: see design note 0023."""
+"""Repairs jobs and credentials after a restore or a lossy promotion; see design note 0023."""

@@ -45,7 +45,7 @@ _log = structlog.get_logger("decube.recovery")
 
 
 class EtcdTimeline:
-    """The timeline of an etcd that several servers share."""
+    """Compares the cluster id of a shared etcd with the one recorded in the timeline key."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class EtcdTimeline:
         self._directory = directory
         self._encryption = encryption
         self._clock = clock
-        self._checking = asyncio.Lock()
+        self._recovery_lock = asyncio.Lock()
 
     async def run(self, has_credentials: Callable[[], bool]) -> None:
         """Check regularly until cancelled, also on a server without jobs and the orchestrator."""
@@ -71,23 +71,23 @@ class EtcdTimeline:
             await self._clock.sleep(_INTERVAL_S)
 
     async def check(self, *, record: bool = False) -> None:
-        """Return when the data belongs to this etcd. Raises what the store raises."""
+        """Recover if the recorded cluster id differs. With `record`, store a missing one."""
         while True:
             cluster_id, timeline, _ = await self._read()
             self.is_recorded = timeline.cluster_id == cluster_id
             if self.is_recorded or not (record or timeline.cluster_id):
                 return
-            async with self._checking:
+            async with self._recovery_lock:
                 with suppress(Conflict):  # another server was faster
                     await self._recover()
 
     async def _read(self) -> tuple[int, Timeline, int]:
-        """Return the id of the etcd, its timeline, and the revision of that row."""
-        found = (await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
+        """Return etcd's cluster id, the timeline, and the mod revision of its key."""
+        result = (await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
         cluster_id = (await self._store.status()).cluster_id
-        if not found:
+        if not result:
             return cluster_id, Timeline(), 0
-        return cluster_id, read_timeline(found[0].value), found[0].mod_revision
+        return cluster_id, read_timeline(result[0].value), result[0].mod_revision
 
     async def _recover(self) -> None:
         cluster_id, timeline, revision = await self._read()
@@ -97,21 +97,25 @@ class EtcdTimeline:
             KeyRange(TIMELINE_KEY), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision
         )
         if not timeline.cluster_id:
-            first = Put(TIMELINE_KEY, msgspec.json.encode(replace(timeline, cluster_id=cluster_id)))
-            await self._store.txn(Txn(compares=(unchanged,), success=(first,)))
+            initial = Put(
+                TIMELINE_KEY, msgspec.json.encode(replace(timeline, cluster_id=cluster_id))
+            )
+            await self._store.txn(Txn(compares=(unchanged,), success=(initial,)))
             return
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
         collector = planning.RowCollector(encryption=self._encryption)
         rows = await collector.read_store(self._store)
-        later = await self._later(rows, timeline.cluster_id, collector.revision)
+        later = await self._rows_from_newer_snapshot(rows, timeline.cluster_id, collector.revision)
         rollback = Rollback(restored=rows, later=later, now=self._clock.now())
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
         plan.writes[TIMELINE_KEY] = msgspec.json.encode(Timeline(cluster_id, rfc3339(rollback.now)))
         await planning.apply_plan(plan, self._store.txn, unchanged)
         planning.log_plan(plan)
 
-    async def _later(self, restored: Rows, cluster_id: int, revision: int) -> Rows | None:
+    async def _rows_from_newer_snapshot(
+        self, restored: Rows, cluster_id: int, revision: int
+    ) -> Rows | None:
         """Return the rows of the old etcd's newest snapshot, if it is newer than the backup."""
         from decube.daemon.recovery.newer_snapshots import NewerSnapshots  # noqa: PLC0415 - rarely needed
 
@@ -123,8 +127,8 @@ class EtcdTimeline:
                 newer = NewerSnapshots(
                     index, f"{cluster_id:016x}", file, self._encryption, _log.warning
                 )
-                found = await newer.read(restored, revision)
+                result = await newer.read(restored, revision)
         except (DecubeError, TimeoutError) as error:
             _log.warning("revocations since the backup are not known", error=str(error))
             return None
-        return None if found is None else found[0].rows
+        return None if result is None else result[0].rows

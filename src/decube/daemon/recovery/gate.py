@@ -1,4 +1,4 @@
-"""A store whose users never see data that went back in time before it is corrected."""
+"""A store wrapper that blocks its users while rolled-back data is being repaired."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ class GatedStore(DelegatingStore):
         self._open.set()
 
     def _call(self, operation: str, call: Callable[[Store], Pending[Result]]) -> Pending[Result]:
-        is_free = self._open.is_set() or operation == "status"
-        return call(self._store) if is_free else self._when_open(call)
+        is_open = self._open.is_set() or operation == "status"
+        return call(self._store) if is_open else self._when_open(call)
 
     async def _when_open(self, call: Callable[[Store], Pending[Result]]) -> Result:
         await self._wait_until_open()

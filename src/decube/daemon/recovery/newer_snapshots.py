@@ -1,4 +1,4 @@
-"""Finds out from newer snapshots what happened after restored data was written."""
+"""Reads snapshots that are newer than restored data, to find revocations and finished runs."""
 
 from __future__ import annotations
 
@@ -50,4 +50,4 @@ class NewerSnapshots(NamedTuple):
 
 
 def _no_progress(_bytes_done: int, _chunks: int) -> None:
-    """Report nothing: only a part of the snapshot is read."""
+    """Ignore progress, because only a part of the snapshot is read."""

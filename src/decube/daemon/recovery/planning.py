@@ -1,4 +1,4 @@
-"""Reads the rows that a recovery needs, combines the plans of all parts, and applies them."""
+"""Collects the keys that a recovery needs, combines the plans of all parts, and applies them."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class RowCollector:
         self._encryption = encryption
 
     def put(self, key: bytes, value: bytes) -> None:
-        """Take a row, if it is needed."""
+        """Keep a key and its value, if a plan needs it."""
         if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped(key):
             return
         if key.startswith(kubernetes.SUMMARIZED):
@@ -68,13 +68,13 @@ class RowCollector:
         """Return whether a key is a pod of the flat API. Namespaces sort before pods."""
         return key.startswith(kubernetes.PODS) and kubernetes.SYSTEM_NAMESPACE not in self.rows
 
-    async def read_dump(self, pieces: AsyncIterable[bytes]) -> Rows:
-        """Read a snapshot as far as necessary. Raises `Corrupt`."""
-        await scan_dump(pieces, self.put, _END)
+    async def read_dump(self, chunks: AsyncIterable[bytes]) -> Rows:
+        """Collect the needed keys from a snapshot, and stop after the last. Raises `Corrupt`."""
+        await scan_dump(chunks, self.put, _END)
         return self.rows
 
     async def read_store(self, store: Store, *, only_jobs: bool = False) -> Rows:
-        """Read a store. Raises what it raises."""
+        """Collect the needed keys from a store."""
         for prefix in _JOB_PREFIXES if only_jobs else _PREFIXES:
             if not self._is_skipped(prefix):
                 async for row in read_all(store, KeyRange.prefix(prefix)):
@@ -86,9 +86,9 @@ class RowCollector:
             reads = (
                 RangeRequest(range=KeyRange(key)) for key in keys[start : start + _OPERATIONS_MAX]
             )
-            for found in (await store.txn(Txn(success=tuple(reads)))).results:
-                if isinstance(found, RangeResult) and found.kvs:
-                    self.put(found.kvs[0].key, found.kvs[0].value)
+            for result in (await store.txn(Txn(success=tuple(reads)))).results:
+                if isinstance(result, RangeResult) and result.kvs:
+                    self.put(result.kvs[0].key, result.kvs[0].value)
         return self.rows
 
 
@@ -111,7 +111,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
 
 
 async def apply_plan(plan: RecoveryPlan, write: Write, condition: Compare | None = None) -> None:
-    """Write a plan. Raises `Conflict` if a condition stops to hold, and what the store raises."""
+    """Write a plan. Raises `Conflict` if `condition` fails, and what the store raises."""
     compares = () if condition is None else (condition,)
     for operations in _batches(plan.writes):
         if not (await write(Txn(compares=compares, success=operations))).succeeded:
@@ -133,10 +133,13 @@ def _batches(writes: Mapping[bytes, bytes | None]) -> Iterator[tuple[Operation, 
 
 
 def log_plan(plan: RecoveryPlan) -> None:
-    """Log what an applied plan means, up to a limit."""
-    for item in plan.consequences[:_LOGGED_MAX]:
+    """Log the consequences of an applied plan, up to a limit."""
+    for consequence in plan.consequences[:_LOGGED_MAX]:
         _log.warning(
-            "the store went back in time", kind=item.kind, name=item.name, effect=item.message
+            "the store went back in time",
+            kind=consequence.kind,
+            name=consequence.name,
+            effect=consequence.message,
         )
     if (omitted := len(plan.consequences) - _LOGGED_MAX) > 0:
         hint = "`decube jobs runs --state in_doubt` lists the runs that wait for a decision"

@@ -3,7 +3,7 @@
     pause the gate -> write `recovery.pending` -> replace the data or promote -> apply the plan
     -> remove the file -> resume
 
-The file has what the plan needs of the replaced data. If the server is killed in between, its next
+The file saves the replaced keys that the plan needs. If the server is killed in between, its next
 start completes the recovery before the APIs open.
 """
 
@@ -64,13 +64,13 @@ async def open_recovery(
     return recovery
 
 
-class _Pending(msgspec.Struct, frozen=True):
+class _PendingRecovery(msgspec.Struct, frozen=True):
     cause: Literal["restore", "promotion"]
     later: list[tuple[bytes, bytes]] | None = None
 
 
 class ServerRecovery:
-    """The recovery of one server. One restore or promotion runs at a time.
+    """Runs the recovery around each restore or promotion of a server, one at a time.
 
     `gate` is the store for the parts that must not see data before its recovery.
     """
@@ -103,25 +103,26 @@ class ServerRecovery:
         if not self._file.exists():
             return
         try:
-            pending = msgspec.json.decode(self._file.read_bytes(), type=_Pending)
+            pending = msgspec.json.decode(self._file.read_bytes(), type=_PendingRecovery)
         except (msgspec.DecodeError, OSError) as error:
             _log.error("all unfinished runs are in doubt", file=str(self._file), error=str(error))
-            pending = _Pending("restore")
+            pending = _PendingRecovery("restore")
         await self._recover(pending)
 
     async def preview(self, dump: AsyncIterator[bytes]) -> list[Consequence]:
-        """Return what the restore of a dump would do. Raises `Corrupt`."""
+        """Return the consequences that restoring a dump would have. Raises `Corrupt`."""
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
         restored = await planning.RowCollector(encryption=self._encryption).read_dump(dump)
         later = await planning.RowCollector(restored, self._encryption).read_store(self._store)
-        rollback = self._rollback(restored, _Pending("restore", list(later.items())))
+        rollback = self._rollback(restored, _PendingRecovery("restore", list(later.items())))
         return (await asyncio.to_thread(planning.plan_recovery, rollback)).consequences
 
     async def prepare(self, dump: AsyncIterator[bytes], *, is_own: bool) -> PreparedRestore:
-        """Read what a restore must know of a dump beforehand. Raises `Corrupt`.
+        """Scan a dump for unfinished runs and etcd users before its restore. Raises `Corrupt`.
 
-        etcd's users stay as they are. Only a store that requires none takes those of another one.
+        The store keeps its own etcd users. It takes those of a foreign dump only if it requires
+        none.
         """
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
         from decube.store.embedded import dump_contents  # noqa: PLC0415
@@ -153,7 +154,7 @@ class ServerRecovery:
     ) -> Revision:
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
-        pending: list[_Pending] = []
+        pending: list[_PendingRecovery] = []
 
         async def until_installed() -> AsyncGenerator[DumpPiece]:
             async for piece in pieces:
@@ -161,7 +162,9 @@ class ServerRecovery:
             # The store replaces its data after the last piece.
             await self.gate.pause()
             later = await planning.RowCollector(runs, self._encryption).read_store(self._store)
-            pending.append(await self._begin(_Pending("restore", list(later.items()))))
+            pending.append(
+                await self._write_pending(_PendingRecovery("restore", list(later.items())))
+            )
 
         try:
             async with aclosing(until_installed()) as all_pieces:
@@ -172,16 +175,16 @@ class ServerRecovery:
 
     @asynccontextmanager
     async def promoting(self) -> AsyncIterator[None]:
-        """Surround a promotion that may lose writes. Raises `Unavailable`."""
+        """Run a recovery around a promotion that may lose writes. Raises `Unavailable`."""
         pending = None
         try:
             await self.gate.pause()
-            pending = await self._begin(_Pending("promotion"))
+            pending = await self._write_pending(_PendingRecovery("promotion"))
             yield
         finally:
             await self._finish(pending)
 
-    async def _begin(self, pending: _Pending) -> _Pending:
+    async def _write_pending(self, pending: _PendingRecovery) -> _PendingRecovery:
         def write() -> None:
             replace_file(self._file, msgspec.json.encode(pending))
             sync_directory(self._file.parent)
@@ -192,15 +195,15 @@ class ServerRecovery:
             raise Unavailable(f"cannot write {self._file}: {system_reason(error)}") from error
         return pending
 
-    async def _finish(self, pending: _Pending | None) -> list[Consequence]:
+    async def _finish(self, pending: _PendingRecovery | None) -> list[Consequence]:
         if pending is None:
             self.gate.resume()
             return []
-        self._finishing = asyncio.create_task(self._keep_trying(pending), name="recovery")
+        self._finishing = asyncio.create_task(self._recover_with_retries(pending), name="recovery")
         return await asyncio.shield(self._finishing)
 
-    async def _keep_trying(self, pending: _Pending) -> list[Consequence]:
-        """Recover, however long it takes: until then jobs and the Kubernetes API wait."""
+    async def _recover_with_retries(self, pending: _PendingRecovery) -> list[Consequence]:
+        """Retry the recovery until it succeeds. Meanwhile jobs and the Kubernetes API wait."""
         backoff = Backoff(_RETRIES)
         while True:
             try:
@@ -214,7 +217,7 @@ class ServerRecovery:
                 self.gate.resume()
                 return consequences
 
-    async def _recover(self, pending: _Pending) -> list[Consequence]:
+    async def _recover(self, pending: _PendingRecovery) -> list[Consequence]:
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
         consequences: list[Consequence] = []
@@ -234,7 +237,7 @@ class ServerRecovery:
         await asyncio.to_thread(sync_directory, self._file.parent)
         return consequences
 
-    def _rollback(self, restored: Rows, pending: _Pending) -> Rollback:
+    def _rollback(self, restored: Rows, pending: _PendingRecovery) -> Rollback:
         return Rollback(
             restored=restored,
             now=self._clock.now(),

@@ -1,1 +1,1 @@
-"""Access control as an API: its state, tokens, roles, and questions about permissions."""
+"""The REST API of access control: its on/off state, tokens, roles, and access reviews."""

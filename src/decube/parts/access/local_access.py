@@ -23,14 +23,14 @@ if TYPE_CHECKING:
 
 
 class LocalProof(msgspec.Struct, frozen=True):
-    """The file with the token of this server, and the proof to know it; "" if it needs none."""
+    """The path of the owner's token file, and an HMAC that proves the server knows the token."""
 
     file: str = ""
     proof: str = ""
 
 
 class LocalAccessPart(Part):
-    """Helps the commands of the server's owner."""
+    """The part that lets commands on the server's machine find the owner's token."""
 
     def __init__(self, guard: Guard, token: OwnerToken) -> None:
         self._guard = guard

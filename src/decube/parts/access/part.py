@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 
 class AccessPart(Part):
-    """The state of access control, tokens and roles.
+    """The part that manages access control: its state, tokens and roles.
 
-    `backend` is the kind of store. `exposure` returns what access control cannot protect there.
+    `backend` is the store backend. `exposure` returns a warning about data that stays unprotected.
     """
 
-    def __init__(  # noqa: PLR0913 - what a server has
+    def __init__(  # noqa: PLR0913 - its dependencies
         self,
         store: Store,
         unreadable: UnreadableRows,

@@ -1,4 +1,4 @@
-"""Roles and bindings: applied, read and deleted by users, who cannot grant more than they have."""
+"""Reads and writes RBAC roles and bindings, and prevents privilege escalation."""
 
 from __future__ import annotations
 
@@ -58,26 +58,26 @@ class Policies:
         }
 
     async def get(self, resource: str, namespace: str, name: str) -> AnyRole | AnyBinding:
-        """Read one. Raises `NotFound`."""
+        """Read a role or binding. Raises `NotFound`."""
         item: AnyRole | AnyBinding = await self._objects[resource].get(namespace, name)
         return item
 
     async def list(
         self, resource: str, namespace: Namespace | None, continue_token: str
     ) -> Page[Any]:
-        """Read a page of a namespace, or of all."""
+        """Read a page of one namespace, or with None of all namespaces."""
         query = ListQuery(namespace=namespace, continue_token=continue_token)
         return await self._objects[resource].list(query)
 
     async def apply(self, user: User, resource: str, item: AnyRole | AnyBinding) -> Applied:
-        """Create or replace one. Raises `Invalid`, and `Denied` if it grants too much."""
+        """Create or replace a role or binding. Raises `Invalid`, and `Denied` for an escalation."""
         if isinstance(item, RoleBinding | ClusterRoleBinding):
             item = with_groups(item)
         KINDS[resource].check(item)
         objects, is_new = self._objects[resource], True
         async with self._control.authorization() as authorizer:
 
-            def change(stored: Any) -> Any:  # noqa: ANN401 - an object of the kind
+            def apply_changes(stored: Any) -> Any:  # noqa: ANN401 - an object of the kind
                 authorizer.check_write(user, item, stored)
                 metadata = msgspec.structs.replace(
                     stored.metadata,
@@ -93,27 +93,27 @@ class Policies:
             except AlreadyExists:
                 is_new = False
                 name, namespace = item.metadata.name, item.metadata.namespace
-                written = await objects.update(namespace, name, change)
+                written = await objects.update(namespace, name, apply_changes)
             await authorizer.policies.wait_until_seen(written)
         return Applied(written, is_new)
 
     async def delete(self, resource: str, namespace: str, name: str) -> bool:
-        """Delete one; return whether it existed. Built-in ones come back."""
+        """Delete a role or binding, and return whether it existed. Built-in ones are recreated."""
         existed = await self._objects[resource].delete(namespace, name)
         if self._control.authorizer is not None:
             kind = KINDS[resource]
-            after = await self._store.range(RangeRequest(range=kind.scope(), limit=1))
-            await self._control.authorizer.policies.wait_until(kind.type, after.revision)
+            current = await self._store.range(RangeRequest(range=kind.scope(), limit=1))
+            await self._control.authorizer.policies.wait_until(kind.type, current.revision)
         return existed
 
     async def grant(self, user: User, role: str, subject: Subject, namespace: str) -> None:
-        """Give a ClusterRole to a subject; see `Grants.grant`."""
+        """Bind a subject to a ClusterRole; see `Grants.grant`."""
         async with self._control.authorization() as authorizer:
             grants = Grants(self._store, authorizer, self._unreadable)
             await grants.grant(user, role, subject, namespace)
 
     async def revoke(self, role: str, subject: Subject, namespace: str) -> int:
-        """Take a ClusterRole from a subject; return the number of changed bindings."""
+        """Remove a subject from the bindings of a ClusterRole; return how many changed."""
         async with self._control.authorization() as authorizer:
             grants = Grants(self._store, authorizer, self._unreadable)
             return await grants.revoke(role, subject, namespace)

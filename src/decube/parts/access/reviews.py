@@ -1,4 +1,4 @@
-"""Answers who may do what."""
+"""Access reviews, as in `kubectl auth can-i` and `kubectl auth whoami`."""
 
 from __future__ import annotations
 
@@ -18,58 +18,60 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
 
 EVERYBODY: Final = User(name=ANONYMOUS.name, groups=(ADMINISTRATORS,), method="anonymous")
-"""An anonymous client of an open server."""
-_OF_OTHERS: Final = Attributes(Permission("create", "subjectaccessreviews", "authorization.k8s.io"))
+"""An anonymous client while access control is off, which has all permissions."""
+_REVIEW_OTHERS: Final = Attributes(
+    Permission("create", "subjectaccessreviews", "authorization.k8s.io")
+)
 
 
 def acting_user(control: AccessControl, user: User) -> User:
-    """Return the user whose roles limit what an admitted request may grant and ask."""
+    """Return the user whose permissions apply: `EVERYBODY` for anonymous without access control."""
     return EVERYBODY if user is ANONYMOUS and not control.is_on else user
 
 
 class AccessReviews:
-    """Questions about permissions. While access control is off, about those that it will have."""
+    """Evaluates permissions. While access control is off, it evaluates them as if it were on."""
 
     def __init__(self, control: AccessControl) -> None:
         self._control = control
 
     def identity(self, user: User) -> Identity:
         """Describe the user of a request."""
-        ends = datetime.fromtimestamp(user.expires_at_s, UTC) if user.expires_at_s else None
+        expires_at = datetime.fromtimestamp(user.expires_at_s, UTC) if user.expires_at_s else None
         return Identity(
             is_on=self._control.is_on,
             user=user.name,
             groups=user.groups,
             method=user.method,
             credential=user.credential,
-            expires_at=rfc3339(ends) if ends else "",
+            expires_at=rfc3339(expires_at) if expires_at else "",
         )
 
-    def subject(self, asking: User, name: str, groups: tuple[str, ...]) -> User:
-        """Return the user about whom somebody asks. Raises `Denied` for others than oneself."""
-        asking = acting_user(self._control, asking)
+    def subject(self, requester: User, name: str, groups: tuple[str, ...]) -> User:
+        """Return the user to review. Raises `Denied` if the requester may not review others."""
+        requester = acting_user(self._control, requester)
         if not name and not groups:
-            return asking
-        self._control.check_always(asking, _OF_OTHERS)
+            return requester
+        self._control.check_always(requester, _REVIEW_OTHERS)
         return User(name=name or ANONYMOUS.name, groups=groups_of_user(groups), method="token")
 
-    async def can(self, user: User, wanted: Attributes) -> Decision:
-        """Return whether a user may do something."""
+    async def can(self, user: User, attributes: Attributes) -> Decision:
+        """Return whether a user is authorized for an action."""
         async with self._control.authorization() as authorizer:
             try:
-                authorizer.check(user, wanted)
+                authorizer.check(user, attributes)
             except Denied as error:
                 role = str(error.details.get("role", ""))
                 return Decision(allowed=False, reason=error.message, role=role)
         return Decision(allowed=True)
 
     async def rules(self, user: User, namespace: str) -> Sequence[Rule]:
-        """Return all that a user may do in a namespace, or with "" everywhere."""
+        """Return the rules that apply to a user in a namespace, or with "" cluster-wide."""
         async with self._control.authorization() as authorizer:
             return authorizer.rules_of(user, namespace)
 
-    async def who_can(self, wanted: Attributes) -> list[Allowed]:
-        """Return all users and groups that may do something."""
+    async def who_can(self, attributes: Attributes) -> list[Allowed]:
+        """Return all users and groups that are authorized for an action."""
         async with self._control.authorization() as authorizer:
             return [
                 Allowed(
@@ -79,5 +81,5 @@ class AccessReviews:
                     binding=grant.binding,
                     role=grant.role.name if grant.role else "",
                 )
-                for grant in authorizer.who_can(wanted)
+                for grant in authorizer.who_can(attributes)
             ]

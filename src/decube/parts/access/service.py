@@ -25,7 +25,7 @@ _SCHEME: Final = "bearer "
 
 
 class AccessSwitch:
-    """The state of access control."""
+    """Reports whether access control is on, and turns it on and off."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class AccessSwitch:
         return self._control.is_on
 
     async def status(self) -> AccessStatus:
-        """Return the state that this server applies."""
+        """Return the state of access control on this server."""
         is_guarded = False
         if self._mode is not None and not self.is_on:
             try:
@@ -70,11 +70,11 @@ class AccessSwitch:
         return await self._tokens.create(creator, draft)
 
     async def warning(self) -> str:
-        """Return what access control cannot protect on this server, "" if nothing special."""
+        """Return a warning about data that access control cannot protect, or ""."""
         return await self._exposure() if self._exposure is not None else ""
 
     async def turn_on(self, authorization: str) -> User:
-        """Turn it on, and return the administrator whose token the request has.
+        """Turn access control on, and return the administrator who owns the request's token.
 
         Raises `Unauthenticated` without a valid token, and `Denied` for another user.
         """
@@ -83,7 +83,7 @@ class AccessSwitch:
         return administrator
 
     async def turn_off(self, by: User) -> None:
-        """Turn it off for all servers. Tokens and roles stay."""
+        """Turn access control off for all servers. Tokens and roles stay."""
         await self._control.switch(is_on=False, by=by.name)
 
     async def _administrator_of(self, authorization: str) -> User:

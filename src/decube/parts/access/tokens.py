@@ -1,7 +1,7 @@
-"""Creates, lists and revokes tokens for the users of the API.
+"""Creates, lists and revokes bearer tokens, and issues short-lived signed tokens.
 
-Who creates a token can act as its user. So users create tokens for themselves; for others they need
-the permission to impersonate them, as in Kubernetes, or to create the executor.
+Whoever creates a token can act as its user. So users create tokens for themselves; for others they
+need the permission to impersonate them, as in Kubernetes, or to create the executor.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Tokens:
         self._store = store
         self._unreadable = unreadable
         self._control = control
-        self._while_off: BearerTokens | None = None
+        self._fallback_tokens: BearerTokens | None = None
 
     async def create(self, creator: User, draft: TokenDraft) -> NewToken:
         """Create a token, which records its creator.
@@ -64,7 +64,7 @@ class Tokens:
                 field="expires_in_seconds",
             )
         user, groups = identity_of(draft)
-        self._check(acting_user(self._control, creator), draft, user, groups)
+        self._authorize_creation(acting_user(self._control, creator), draft, user, groups)
         spec = TokenSpec(
             user=user,
             groups=groups,
@@ -78,13 +78,13 @@ class Tokens:
         """Read a page of tokens."""
         return await self._tokens.list(limit, continue_token)
 
-    async def revoke(self, identity: str) -> bool:
-        """Delete a token; return whether it existed. All servers refuse it within a second."""
-        return await self._tokens.revoke(identity)
+    async def revoke(self, token_id: str) -> bool:
+        """Delete a token, and return whether it existed. All servers reject it within a second."""
+        return await self._tokens.revoke(token_id)
 
-    async def user_of(self, text: str) -> User:
+    async def user_of(self, secret: str) -> User:
         """Return the user of a token. Raises `Unauthenticated`."""
-        user = await self._tokens.newer_user_of(text)
+        user = await self._tokens.newer_user_of(secret)
         if user.expires_at_s and user.expires_at_s <= _CLOCK.now().timestamp():
             raise Unauthenticated("the token has expired")
         return user
@@ -93,33 +93,38 @@ class Tokens:
     def _tokens(self) -> BearerTokens:
         if self._control.authenticator is not None:
             return self._control.authenticator.tokens
-        if self._while_off is None:
+        if self._fallback_tokens is None:
             # A server without access control does not need this module.
             from decube.access.authentication.bearer_tokens.service import (  # noqa: PLC0415
                 BearerTokens,
             )
 
-            self._while_off = BearerTokens(
+            self._fallback_tokens = BearerTokens(
                 self._store, self._unreadable, clock=_CLOCK, ids=RandomIds()
             )
-        return self._while_off
+        return self._fallback_tokens
 
-    def _check(self, creator: User, draft: TokenDraft, user: str, groups: tuple[str, ...]) -> None:
-        """Raise `Denied` if the creator may not act as a user with these groups."""
+    def _authorize_creation(
+        self, creator: User, draft: TokenDraft, user: str, groups: tuple[str, ...]
+    ) -> None:
+        """Raise `Denied` if the creator may not create this token."""
         if creator.method == "signed-token":
             raise Denied(
                 "a signed token cannot create tokens, which would outlive it",
                 hint="use the credential from which it came",
             )
         if draft.kind == "executor" and ADMINISTRATORS not in creator.groups:
-            wanted = Attributes(Permission("create", "executors"), name=draft.name)
-            authorizer_of(self._control).check(creator, wanted)
+            attributes = Attributes(Permission("create", "executors"), name=draft.name)
+            authorizer_of(self._control).check(creator, attributes)
             return
         authorize_impersonation(self._control, creator, user, groups)
 
 
 class SignedTokens:
-    """Issues signed tokens to the users of requests."""
+    """Exchanges a long-lived credential for a short-lived signed token, and verifies such tokens.
+
+    Other machines and services then see only the signed token, which ends with its origin.
+    """
 
     def __init__(self, control: AccessControl) -> None:
         self._control = control
@@ -132,7 +137,7 @@ class SignedTokens:
         """
         authenticator = self._authenticator()
         user, groups = self._identity(creator, draft)
-        new = await authenticator.signed.issue(
+        issued = await authenticator.signed.issue(
             SignedTokenRequest(
                 user=user,
                 groups=groups,
@@ -142,17 +147,17 @@ class SignedTokens:
             )
         )
         info = SignedTokenView(
-            id=new.id,
+            id=issued.id,
             user=user,
             groups=groups,
             audience=draft.audience,
-            expires_at=_timestamp(new.ends_at_s),
-            expires_in_seconds=new.ttl_s,
+            expires_at=_timestamp(issued.ends_at_s),
+            expires_in_seconds=issued.ttl_s,
         )
-        return SignedTokenCreated(info, new.text)
+        return SignedTokenCreated(info, issued.text)
 
     async def verify(self, token: str, audience: str) -> Verification:
-        """Check a token for the service that received it. Raises `Conflict` like `create`."""
+        """Verify a token for the service that received it. Raises `Conflict` like `create`."""
         try:
             user = await self._authenticator().user_of_signed(token, audience)
         except Unauthenticated as error:
@@ -194,7 +199,7 @@ def identity_of(draft: TokenDraft | SignedTokenDraft) -> tuple[str, tuple[str, .
 def authorize_impersonation(
     control: AccessControl, creator: User, user: str, groups: tuple[str, ...]
 ) -> None:
-    """Raise `Denied` if the creator may not act as a user with these groups."""
+    """Raise `Denied` if the creator may not impersonate a user with these groups."""
     if ADMINISTRATORS in creator.groups:
         return
     authorizer = authorizer_of(control)
@@ -216,5 +221,5 @@ def _impersonation(resource: str, name: str) -> Attributes:
     return Attributes(Permission("impersonate", resource, ""), name=name)
 
 
-def _timestamp(moment_s: float) -> str:
-    return rfc3339(datetime.fromtimestamp(moment_s, UTC))
+def _timestamp(epoch_s: float) -> str:
+    return rfc3339(datetime.fromtimestamp(epoch_s, UTC))

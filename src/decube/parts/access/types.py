@@ -1,4 +1,4 @@
-"""What the API reports about access control."""
+"""The state of access control, tokens and review results, as the API reports them."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class TokenView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SignedTokenDraft(msgspec.Struct, frozen=True, kw_only=True):
-    """A signed token to issue: without a name for the user of the request."""
+    """A signed token to issue. Without `name`, it is for the user of the request."""
 
     name: str = ""
     kind: SignedTokenKind = "user"
@@ -65,7 +65,7 @@ class SignedTokenDraft(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SignedTokenView(msgspec.Struct, frozen=True, kw_only=True):
-    """A signed token without its text. `id` is the credential in the audit log."""
+    """A signed token without its secret. `id` is the credential in the audit log."""
 
     id: str
     user: str
@@ -83,7 +83,7 @@ class SignedTokenCreated(msgspec.Struct, frozen=True):
 
 
 class Verification(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether a signed token is valid: its user, or the reason why not."""
+    """The result of verifying a signed token: its user, or the reason why it is invalid."""
 
     valid: bool
     reason: str = ""
@@ -93,7 +93,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """The user of a request, and how they are known. On an open server, only the owner is."""
+    """The authenticated user of a request. Without access control, only the owner is identified."""
 
     is_on: bool
     user: str
@@ -104,7 +104,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Decision(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether a user may do something; else the reason, and a role that allows it."""
+    """The result of an access review. A denial has its reason, and a role that would allow it."""
 
     allowed: bool
     reason: str = ""

@@ -1,7 +1,7 @@
 """Reads and writes keys of the store.
 
 Keys below `/decube/` belong to the server's objects, among them secrets. Only an administrator sees
-them here, and nobody changes them: their own APIs check what is written.
+them here, and nobody changes them: their own APIs validate the writes.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ if TYPE_CHECKING:
 
 LIMIT_DEFAULT: Final = 200
 LIMIT_MAX: Final = 1_000
-_OWN: Final = ROOT.encode()
-_AFTER_OWN: Final = KeyRange.prefix(_OWN).end
+_INTERNAL_PREFIX: Final = ROOT.encode()
+_INTERNAL_END: Final = KeyRange.prefix(_INTERNAL_PREFIX).end
 
 
 class KeyPage(NamedTuple):
-    """Keys at one revision, and the last one if there are more."""
+    """A page of keys at one revision. `last` is the key to continue after, or ""."""
 
     keys: tuple[KeyValue, ...]
     revision: Revision
@@ -48,7 +48,7 @@ class Keys:
         self._store = store
 
     async def list(
-        self, prefix: str, after: str, limit: int, revision: int, *, sees_all: bool
+        self, prefix: str, after: str, limit: int, revision: int, *, include_internal: bool
     ) -> KeyPage:
         """Return keys that start with `prefix` and follow `after`, without their values.
 
@@ -56,75 +56,83 @@ class Keys:
         """
         if limit > LIMIT_MAX:
             raise Invalid(f"limit is above {LIMIT_MAX}", field="limit")
-        whole = KeyRange.prefix(_bytes_of(prefix))
-        start = max(whole.key, _bytes_of(after) + b"\0") if after else whole.key
-        if not sees_all and start.startswith(_OWN):
-            start = _AFTER_OWN
+        prefix_range = KeyRange.prefix(_unescape(prefix))
+        start = max(prefix_range.key, _unescape(after) + b"\0") if after else prefix_range.key
+        if not include_internal and start.startswith(_INTERNAL_PREFIX):
+            start = _INTERNAL_END
         limit = limit or LIMIT_DEFAULT
-        found: list[KeyValue] = []
+        kvs: list[KeyValue] = []
         pinned = Revision(revision)
-        for first, end in _parts(start, whole.end, sees_all=sees_all):
+        for first, end in _visible_ranges(
+            start, prefix_range.end, include_internal=include_internal
+        ):
             request = RangeRequest(
                 range=KeyRange(first, end),
-                limit=limit + 1 - len(found),
+                limit=limit + 1 - len(kvs),
                 revision=pinned,
                 keys_only=True,
             )
             result = await self._store.range(request)
             pinned = pinned or result.revision
-            found += result.kvs
-            if len(found) > limit:
+            kvs += result.kvs
+            if len(kvs) > limit:
                 break
-        page = tuple(found[:limit])
-        return KeyPage(page, pinned, escaped(page[-1].key) if len(found) > limit else "")
+        page = tuple(kvs[:limit])
+        return KeyPage(page, pinned, escaped(page[-1].key) if len(kvs) > limit else "")
 
-    async def get(self, key: str, revision: int, *, sees_all: bool) -> KeyValue:
+    async def get(self, key: str, revision: int, *, include_internal: bool) -> KeyValue:
         """Return a key as it was at a revision; 0 means now. Raises `NotFound` and `Compacted`."""
-        wanted = self._checked(key, may_use=sees_all)
-        at = Revision(revision) or LATEST
-        found = await self._store.range(RangeRequest(range=KeyRange(wanted), revision=at))
-        if not found.kvs:
+        raw_key = self._parse_key(key, allow_internal=include_internal)
+        read_revision = Revision(revision) or LATEST
+        result = await self._store.range(
+            RangeRequest(range=KeyRange(raw_key), revision=read_revision)
+        )
+        if not result.kvs:
             raise NotFound(f"key {key} does not exist" + (" at this revision" if revision else ""))
-        return found.kvs[0]
+        return result.kvs[0]
 
     async def put(self, key: str, value: bytes) -> KeyValue:
         """Write a key, which keeps its lease, and return it."""
-        wanted = self._checked(key, may_use=False)
-        read = RangeRequest(range=KeyRange(wanted))
-        before = await self._store.range(read)
-        lease = before.kvs[0].lease if before.kvs else NO_LEASE
-        done = await self._store.txn(Txn(success=(Put(wanted, value, lease), read)))
-        return cast("RangeResult", done.results[1]).kvs[0]
+        raw_key = self._parse_key(key, allow_internal=False)
+        read = RangeRequest(range=KeyRange(raw_key))
+        previous = await self._store.range(read)
+        lease = previous.kvs[0].lease if previous.kvs else NO_LEASE
+        result = await self._store.txn(Txn(success=(Put(raw_key, value, lease), read)))
+        return cast("RangeResult", result.results[1]).kvs[0]
 
     async def delete(self, key: str) -> bool:
         """Delete a key. Return whether it existed."""
-        wanted = self._checked(key, may_use=False)
-        done = await self._store.txn(Txn(success=(Delete(KeyRange(wanted)),)))
-        return any(isinstance(one, DeleteResult) and one.deleted for one in done.results)
+        raw_key = self._parse_key(key, allow_internal=False)
+        result = await self._store.txn(Txn(success=(Delete(KeyRange(raw_key)),)))
+        return any(
+            isinstance(response, DeleteResult) and response.deleted for response in result.results
+        )
 
     @staticmethod
-    def _checked(key: str, *, may_use: bool) -> bytes:
+    def _parse_key(key: str, *, allow_internal: bool) -> bytes:
         if not key:
             raise Invalid("key is required", field="key")
-        found = _bytes_of(key)
-        if found.startswith(_OWN) and not may_use:
+        raw_key = _unescape(key)
+        if raw_key.startswith(_INTERNAL_PREFIX) and not allow_internal:
             raise Denied(
                 f"keys below {ROOT} belong to the server's own objects: use their APIs",
                 reason="own_key",
             )
-        return found
+        return raw_key
 
 
-def _bytes_of(text: str) -> bytes:
+def _unescape(text: str) -> bytes:
     return unescaped(text.encode(errors="surrogateescape"))
 
 
-def _parts(start: bytes, end: bytes, *, sees_all: bool) -> list[tuple[bytes, bytes]]:
-    """Return a range without the server's own keys, unless they may be seen."""
-    is_open = end == b"\0"
-    if sees_all or start >= _AFTER_OWN or (not is_open and end <= _OWN):
+def _visible_ranges(
+    start: bytes, end: bytes, *, include_internal: bool
+) -> list[tuple[bytes, bytes]]:
+    """Split a key range around `/decube/`, unless internal keys are included."""
+    is_unbounded = end == b"\0"
+    if include_internal or start >= _INTERNAL_END or (not is_unbounded and end <= _INTERNAL_PREFIX):
         return [(start, end)]
-    parts = [(start, _OWN)]
-    if is_open or end > _AFTER_OWN:
-        parts.append((_AFTER_OWN, end))
-    return parts
+    ranges = [(start, _INTERNAL_PREFIX)]
+    if is_unbounded or end > _INTERNAL_END:
+        ranges.append((_INTERNAL_END, end))
+    return ranges

@@ -45,7 +45,7 @@ def name_key(name: str) -> bytes:
 
 
 async def read_name(store: Store, name: str) -> KeyValue | None:
-    """Return the key of a name, whose value is the id of its lease, or None."""
+    """Return the key-value pair of a name, whose value is the id of its lease, or None."""
     result = await store.range(RangeRequest(range=KeyRange(name_key(name))))
     return result.kvs[0] if result.kvs else None
 
@@ -58,22 +58,24 @@ async def require_name(store: Store, name: str, lease_id: str) -> None:
     """
     if not name:
         return
-    seen = await read_name(store, name)
-    if seen is None or seen.value != lease_id.encode():
+    name_kv = await read_name(store, name)
+    if name_kv is None or name_kv.value != lease_id.encode():
         raise NotFound(
             f"lease {lease_id} has lost the name {name}, whose key was deleted: it will expire",
             reason=NAME_LOST,
         )
 
 
-async def free_name(store: Store, seen: KeyValue) -> None:
+async def free_name(store: Store, name_kv: KeyValue) -> None:
     """Delete the key of a name whose lease has ended, unless it has changed.
 
     The next lease must create the key again, because its create revision is the fencing token.
     """
-    key = KeyRange(seen.key)
-    as_seen = Compare(key, CompareTarget.MOD_REVISION, CompareOperator.EQUAL, seen.mod_revision)
-    await store.txn(Txn(compares=(as_seen,), success=(Delete(key),)))
+    key = KeyRange(name_kv.key)
+    is_unchanged = Compare(
+        key, CompareTarget.MOD_REVISION, CompareOperator.EQUAL, name_kv.mod_revision
+    )
+    await store.txn(Txn(compares=(is_unchanged,), success=(Delete(key),)))
 
 
 def claim(name: str, lease_id: str, store_lease: LeaseId) -> Companions:
@@ -91,5 +93,7 @@ def move(name: str, lease_id: str, store_lease: LeaseId) -> Companions:
     if not name:
         return Companions(lease=store_lease)
     key, value = name_key(name), lease_id.encode()
-    is_own = Compare(KeyRange(key), CompareTarget.VALUE, CompareOperator.EQUAL, value)
-    return Companions(lease=store_lease, compares=(is_own,), writes=(Put(key, value, store_lease),))
+    is_still_owned = Compare(KeyRange(key), CompareTarget.VALUE, CompareOperator.EQUAL, value)
+    return Companions(
+        lease=store_lease, compares=(is_still_owned,), writes=(Put(key, value, store_lease),)
+    )

@@ -2,8 +2,8 @@
 
 A named lease is an object whose key is attached to a store lease. When the store lease expires or
 is revoked, the key is deleted, and watchers see it. A renewal extends the store lease without a new
-revision, so that the remaining time is read from the store for each request. `tenure` handles the
-store leases, and `names` the unique names.
+revision, so that the remaining time is read from the store for each request. `store_leases` handles
+those, and `names` the unique names.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ from decube.parts.leases.types import (
     LeaseSpec,
     LeaseView,
     NamedLease,
-    check_lease,
-    check_ttl,
+    validate_lease,
+    validate_ttl,
 )
 
 if TYPE_CHECKING:
@@ -49,14 +49,14 @@ LEASES = Kind(
     "leases",
     "lease",
     NamedLease,
-    check_lease,
+    validate_lease,
     {"holder": lambda lease: lease.spec.holder, "name": lambda lease: lease.spec.name},
 )
 ID_PATTERN = "lease-[0-9a-f]{16}"
 
 _ID = re.compile(ID_PATTERN)
-_LOOKS_AT_ONCE = 128
-"""Number of store leases whose time is read at once; a page can have thousands."""
+_TTL_READS_MAX = 128
+"""The number of concurrent TTL reads; a page can have thousands of leases."""
 
 
 class LeaseDraft(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,12 +68,12 @@ class LeaseDraft(msgspec.Struct, frozen=True, kw_only=True):
     name: str = ""
 
     def lease(self) -> NamedLease:
-        """Return the object, still without an id. Raises `Invalid`."""
+        """Validate the draft and return the lease object, still without an id. Raises `Invalid`."""
         metadata = ObjectMeta(name=Name(""), namespace=NAMESPACE, annotations=self.metadata)
         lease = NamedLease(
             metadata, LeaseSpec(self.holder, self.ttl_seconds or TTL_S_DEFAULT, self.name)
         )
-        check_lease(lease)
+        validate_lease(lease)
         return lease
 
 
@@ -95,7 +95,7 @@ class LeasePage(msgspec.Struct, frozen=True):
 
 
 class Leases:
-    """Leases of one store."""
+    """Grants, renews, lists and revokes the named leases of a store."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class Leases:
         self._objects = Objects(
             store, LEASES, unreadable or UnreadableRows(), clock=clock, ids=ids or RandomIds()
         )
-        self._tenures = StoreLeases(store, self._objects, clock)
+        self._store_leases = StoreLeases(store, self._objects, clock)
 
     async def create(self, draft: LeaseDraft) -> Created:
         """Grant a lease.
@@ -119,12 +119,12 @@ class Leases:
         and `expires_at` in its details. The same holder gets its own lease again, renewed, with the
         new TTL and metadata, so that it can repeat a call whose response was lost.
         """
-        wanted = draft.lease()
-        return await _settled(lambda: self._create(wanted))
+        desired = draft.lease()
+        return await _retry_if_moved(lambda: self._create(desired))
 
     async def get(self, lease_id: str) -> LeaseView:
         """Read a lease. Raises `NotFound` if it has ended, and `Corrupt`."""
-        return await _settled(lambda: self._get(lease_id))
+        return await _retry_if_moved(lambda: self._get(lease_id))
 
     async def list(
         self, *, holder: str = "", name: str = "", limit: int = 0, continue_token: str = ""
@@ -144,12 +144,12 @@ class Leases:
             )
         )
         views: list[LeaseView | None] = []
-        for start in range(0, len(page.items), _LOOKS_AT_ONCE):
-            some = page.items[start : start + _LOOKS_AT_ONCE]
-            views += await asyncio.gather(*map(self._listed, some))
-        living = [view for view in views if view is not None]
+        for start in range(0, len(page.items), _TTL_READS_MAX):
+            batch = page.items[start : start + _TTL_READS_MAX]
+            views += await asyncio.gather(*map(self._view_if_alive, batch))
+        alive = [view for view in views if view is not None]
         return LeasePage(
-            living,
+            alive,
             str(page.resource_version),
             page.continue_token,
             page.unreadable,
@@ -163,18 +163,18 @@ class Leases:
         TTL cannot change because other keys are attached to the store lease.
         """
         if ttl_s:
-            check_ttl(ttl_s)
+            validate_ttl(ttl_s)
 
         async def attempt() -> LeaseView:
             lease = await self._read(lease_id)
             await require_name(self._store, lease.spec.name, lease_id)
-            wanted_s = ttl_s or lease.spec.ttl_seconds
-            return await self._tenures.extend(lease, wanted_s, lease.metadata.annotations)
+            new_ttl_s = ttl_s or lease.spec.ttl_seconds
+            return await self._store_leases.renew(lease, new_ttl_s, lease.metadata.annotations)
 
-        return await _settled(attempt)
+        return await _retry_if_moved(attempt)
 
     async def delete(self, lease_id: str) -> bool:
-        """End a lease and delete the keys that are attached to it. Return whether it existed.
+        """Revoke a lease and delete the keys that are attached to it. Return whether it existed.
 
         Raises `Conflict` if other clients keep changing it.
         """
@@ -182,56 +182,56 @@ class Leases:
             # Another program can have written such a key.
             with contextlib.suppress(Invalid):
                 return await self._objects.delete(NAMESPACE, lease_id)
-        found = False
+        existed = False
 
         async def attempt() -> None:
-            nonlocal found
+            nonlocal existed
             try:
                 lease = await self._read(lease_id)
-                found = True
-                await self._tenures.end(lease)
+                existed = True
+                await self._store_leases.revoke(lease)
             except NotFound:
                 pass
             except Corrupt:
                 # The object does not name its store lease, which will expire by itself.
-                found = True
+                existed = True
                 await self._objects.delete(NAMESPACE, lease_id)
 
-        await _settled(attempt)
-        return found
+        await _retry_if_moved(attempt)
+        return existed
 
-    async def _create(self, wanted: NamedLease) -> Created:
-        name = wanted.spec.name
-        seen = await read_name(self._store, name) if name else None
-        if seen is not None:
+    async def _create(self, desired: NamedLease) -> Created:
+        name = desired.spec.name
+        name_kv = await read_name(self._store, name) if name else None
+        if name_kv is not None:
             try:
-                return Created(await self._take_again(seen, wanted), resumed=True)
+                return Created(await self._reacquire(name_kv, desired), resumed=True)
             except NotFound:
-                await free_name(self._store, seen)
-        return Created(await self._tenures.begin(wanted), resumed=False)
+                await free_name(self._store, name_kv)
+        return Created(await self._store_leases.grant(desired), resumed=False)
 
-    async def _take_again(self, seen: KeyValue, wanted: NamedLease) -> LeaseView:
+    async def _reacquire(self, name_kv: KeyValue, desired: NamedLease) -> LeaseView:
         """Renew the lease that has the name. Raises `AlreadyExists` for other holders."""
-        lease = await self._read(seen.value.decode(errors="replace"))
-        spec = wanted.spec
+        lease = await self._read(name_kv.value.decode(errors="replace"))
+        spec = desired.spec
         if lease.spec.holder == spec.holder:
-            annotations = wanted.metadata.annotations
-            return await self._tenures.extend(lease, spec.ttl_seconds, annotations)
-        held = await self._tenures.look(lease)
+            annotations = desired.metadata.annotations
+            return await self._store_leases.renew(lease, spec.ttl_seconds, annotations)
+        current = await self._store_leases.view(lease)
         raise AlreadyExists(
-            f"lease name {spec.name} is held by {held.holder} until {held.expires_at}",
-            id=held.id,
+            f"lease name {spec.name} is held by {current.holder} until {current.expires_at}",
+            id=current.id,
             name=spec.name,
-            holder=held.holder,
-            expires_at=held.expires_at,
+            holder=current.holder,
+            expires_at=current.expires_at,
         )
 
     async def _get(self, lease_id: str) -> LeaseView:
-        return await self._tenures.look(await self._read(lease_id))
+        return await self._store_leases.view(await self._read(lease_id))
 
-    async def _listed(self, lease: NamedLease) -> LeaseView | None:
+    async def _view_if_alive(self, lease: NamedLease) -> LeaseView | None:
         try:
-            return await self._tenures.look(lease)
+            return await self._store_leases.view(lease)
         except (NotFound, LeaseMoved):
             # The lease can have moved to another store lease after the page's revision.
             with contextlib.suppress(NotFound):
@@ -243,11 +243,11 @@ class Leases:
             raise NotFound(
                 f"there is no lease {shown(lease_id)}: ids are lease- and 16 hexadecimal digits"
             )
-        return await self._tenures.read(lease_id)
+        return await self._store_leases.read(lease_id)
 
 
-async def _settled(attempt: Callable[[], Awaitable[Result]]) -> Result:
-    """Repeat an operation while other clients move the lease, with a limit."""
+async def _retry_if_moved(attempt: Callable[[], Awaitable[Result]]) -> Result:
+    """Retry an operation, with a limit, while it raises `LeaseMoved`."""
     for _ in range(ATTEMPTS_MAX):
         with contextlib.suppress(LeaseMoved):
             return await attempt()

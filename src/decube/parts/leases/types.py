@@ -1,4 +1,4 @@
-"""Named leases as they are stored, and as the flat APIs show them.
+"""Named leases as they are stored, and as the REST and gRPC APIs show them.
 
 The remaining time is not part of the object, because the store lease to which its key is attached
 has it.
@@ -25,7 +25,7 @@ TTL_S_DEFAULT = 30
 
 
 class LeaseSpec(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The holder, the time after each renewal, and the unique name or ""."""
+    """The holder, the TTL, and the unique name or ""."""
 
     holder: str = ""
     ttl_seconds: int = 0
@@ -39,7 +39,7 @@ class NamedLease(Resource, frozen=True, rename="camel", omit_defaults=True):
 
 
 class LeaseView(msgspec.Struct, frozen=True):
-    """A lease in the flat APIs.
+    """A lease in the REST and gRPC APIs.
 
     `granted_at` is when the current TTL began: at the last renewal, or at a later start of the
     server. `expires_at` is its end without another renewal.
@@ -58,7 +58,7 @@ class LeaseView(msgspec.Struct, frozen=True):
 
 
 def view_of(lease: NamedLease, granted_at: datetime, expires_at: datetime) -> LeaseView:
-    """Return the flat form of a lease."""
+    """Convert a stored lease for the API."""
     meta, spec = lease.metadata, lease.spec
     return LeaseView(
         id=meta.name,
@@ -73,17 +73,17 @@ def view_of(lease: NamedLease, granted_at: datetime, expires_at: datetime) -> Le
     )
 
 
-def check_lease(lease: NamedLease) -> None:
-    """Raise `Invalid` with the field of the flat form if a lease breaks a rule."""
+def validate_lease(lease: NamedLease) -> None:
+    """Validate a lease. Raises `Invalid` with the API's field name."""
     spec = lease.spec
-    _check_holder(spec.holder)
-    check_ttl(spec.ttl_seconds)
+    _validate_holder(spec.holder)
+    validate_ttl(spec.ttl_seconds)
     if spec.name:
         check_name(spec.name)
     check_annotations(lease.metadata.annotations, field="metadata")
 
 
-def check_ttl(ttl_s: int) -> None:
+def validate_ttl(ttl_s: int) -> None:
     """Raise `Invalid` for a TTL outside the limits."""
     if not TTL_S_MIN <= ttl_s <= TTL_S_MAX:
         raise Invalid(
@@ -92,7 +92,7 @@ def check_ttl(ttl_s: int) -> None:
         )
 
 
-def _check_holder(holder: str) -> None:
+def _validate_holder(holder: str) -> None:
     if not holder:
         raise Invalid("holder is required", field="holder")
     if len(holder) > HOLDER_LENGTH_MAX:

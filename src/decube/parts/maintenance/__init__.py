@@ -1,1 +1,1 @@
-"""Upkeep of the store: history compaction, alarms, object counts."""
+"""Background maintenance of the store: history compaction, alarms, object counts."""

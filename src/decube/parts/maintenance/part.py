@@ -1,4 +1,4 @@
-"""The maintenance part: background tasks that keep the store small and report its troubles."""
+"""The maintenance part: background tasks that compact the store and monitor its health."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class MaintenancePart(Part):
-    """Upkeep of a store. The other methods add what only some stores need.
+    """The maintenance tasks of a store. The `add_*` methods add those of specific backends.
 
     `resources` are the key ranges whose objects are counted, by the name of the resource.
     """
@@ -33,18 +33,18 @@ class MaintenancePart(Part):
         counts = ObjectCounts(store, resources, metrics=metrics)
         self._tasks = [Task("object-counts", counts.run)]
 
-    def add_troubles(self, troubles: StoreErrors, alarm: Callable[[], str]) -> None:
-        """Log the troubles of an embedded store."""
-        self._tasks.append(Task("store-alarms", partial(monitor_store, troubles, alarm)))
+    def add_monitor(self, store_errors: StoreErrors, alarm: Callable[[], str]) -> None:
+        """Log the errors and alarms of an embedded store."""
+        self._tasks.append(Task("store-alarms", partial(monitor_store, store_errors, alarm)))
 
-    def add_compaction(self, own: Store, retention_s: float) -> None:
+    def add_compaction(self, local_store: Store, retention_s: float) -> None:
         """Compact the store by time; 0 keeps all history.
 
         An etcd cluster compacts itself as its own flags say.
         """
         if retention_s:
-            # A standby's store refuses: it gets the compactions of its primary from the log.
-            compaction = HistoryCompaction(own, retention_s, metrics=self._metrics)
+            # A standby's store rejects it: it gets the compactions of its primary from the log.
+            compaction = HistoryCompaction(local_store, retention_s, metrics=self._metrics)
             self._tasks.append(Task("history-compaction", compaction.run))
 
     def tasks(self) -> Sequence[Task]:

@@ -1,7 +1,8 @@
 """Pods with containers in the flat API: it shows them, and only the orchestrator writes them.
 
-So they pass the same permissions, admission and validation as with kubectl. Without access control
-any client reads pods here, so annotations that repeat a manifest, with its variables, are hidden.
+So writes pass the same authorization, admission and validation as with kubectl. Without access
+control any client can read pods here, so annotations that copy a manifest, including its
+environment variables, are hidden.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class PodWriter(Protocol):
     """The orchestrator's write path. Its methods raise `DecubeError`."""
 
     async def update(self, user: User, pod: PodReference, patch: PodPatch) -> None:
-        """Change a pod as this user."""
+        """Patch a pod on behalf of a user."""
         ...
 
     async def delete(self, user: User, pod: PodReference) -> bool:
@@ -40,7 +41,7 @@ class PodWriter(Protocol):
 
 
 class RealPods:
-    """The rules for pods with containers. `writer` is set if this server runs the orchestrator.
+    """Routes writes of pods with containers to `writer`, which is set if the orchestrator runs.
 
     With `is_open`, nothing is hidden from anonymous clients.
     """
@@ -50,7 +51,7 @@ class RealPods:
         self._is_open = is_open
         self.writer: PodWriter | None = None
 
-    def shown(self, pod: Pod) -> Pod:
+    def redact(self, pod: Pod) -> Pod:
         """Return a pod without the annotations that its readers may not see."""
         if not (hidden := self._hidden_annotations(pod)):
             return pod
@@ -61,12 +62,12 @@ class RealPods:
         return msgspec.structs.replace(pod, metadata=metadata)
 
     def check_record_name(self, namespace: str, name: str) -> None:
-        """Raise `Invalid` if a record of this name would keep a pod from starting."""
+        """Raise `Invalid` if a pod without containers would take a name that a workload needs."""
         if self.writer is not None:
             self.writer.check_record_name(namespace, name)
 
     async def update(self, user: User, pod: Pod, patch: PodPatch, resource_version: str) -> None:
-        """Change a pod. Annotations that the client could not read stay."""
+        """Patch a pod. Hidden annotations are preserved."""
         if patch.annotations is not None:
             patch = patch._replace(annotations=self._hidden_annotations(pod) | patch.annotations)
         await self._writer_for(user, pod).update(user, _reference(pod, resource_version), patch)
@@ -76,17 +77,17 @@ class RealPods:
         return await self._writer_for(user, pod).delete(user, _reference(pod, resource_version))
 
     def _writer_for(self, user: User, pod: Pod) -> PodWriter:
-        title = f"pod {pod.metadata.namespace}/{pod.metadata.name} has containers"
+        prefix = f"pod {pod.metadata.namespace}/{pod.metadata.name} has containers"
         if self.writer is None:
             raise Denied(
-                f"{title}, and the orchestrator is off on this server",
+                f"{prefix}, and the orchestrator is off on this server",
                 hint="use a server that runs with --orchestrator",
             )
         # A certificate that the listener requires of all clients does not choose a user.
         is_identified = user is not ANONYMOUS and user.method != "certificate"
         if not self._guard.is_on and not is_identified:
             raise Denied(
-                f"{title}: only the owner of the server, or a user with a token, may change it",
+                f"{prefix}: only the owner of the server, or a user with a token, may change it",
                 accepts="local_token",
                 hint="use kubectl, or a token of `decube access tokens create`",
             )

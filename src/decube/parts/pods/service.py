@@ -33,7 +33,7 @@ from decube.objects.objects import Objects
 from decube.objects.unreadable import UnreadableRows
 from decube.objects.watching import Change, Changes, WatchQuery
 from decube.parts.pods.real_pods import RealPods
-from decube.parts.pods.types import Pod, PodSpec, PodStatus, check_pod
+from decube.parts.pods.types import Pod, PodSpec, PodStatus, validate_pod
 from decube.store.local import LocalReads
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from decube.kit.ids import Ids
     from decube.store.protocol import Store
 
-PODS = Kind("pods", "pod", Pod, check_pod)
+PODS = Kind("pods", "pod", Pod, validate_pod)
 
 
 class PodDraft(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,7 +81,7 @@ class PodChange(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def as_patch(self) -> PodPatch:
-        """Return this change for the orchestrator."""
+        """Convert this change to a patch for the orchestrator."""
         return PodPatch(
             labels=None if self.labels is UNSET else self.labels,
             annotations=None if self.annotations is UNSET else self.annotations,
@@ -91,19 +91,19 @@ class PodChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _RealPodError(Exception):
-    """Stops the write of a record, because the row has a pod with containers."""
+    """Aborts a direct write, because the stored pod has containers."""
 
     def __init__(self, pod: Pod) -> None:
         self.pod = pod
 
 
-def _require_record(pod: Pod) -> None:
+def _reject_real_pod(pod: Pod) -> None:
     if pod.spec.containers:
         raise _RealPodError(pod)
 
 
 class Pods:
-    """Pods of one store. It writes only records; `real_pods` has the rules for the others."""
+    """The pod service. It stores pods without containers itself; `RealPods` writes the others."""
 
     def __init__(
         self,
@@ -134,12 +134,12 @@ class Pods:
         )
 
     async def get(self, namespace: str, name: str, *, local: bool = False) -> Pod:
-        """Read a pod. `local` reads this server's own copy, which can be old on a standby.
+        """Read a pod. `local` reads this server's own copy, which can be stale on a standby.
 
         Raises `NotFound`, `Invalid` and `Corrupt`.
         """
         objects = self._local if local else self._objects
-        return self._real_pods.shown(await objects.get(namespace or NAMESPACE_DEFAULT, name))
+        return self._real_pods.redact(await objects.get(namespace or NAMESPACE_DEFAULT, name))
 
     async def list(
         self,
@@ -162,7 +162,7 @@ class Pods:
                 continue_token=continue_token,
             )
         )
-        return replace(page, items=tuple(map(self._real_pods.shown, page.items)))
+        return replace(page, items=tuple(map(self._real_pods.redact, page.items)))
 
     async def update(
         self,
@@ -179,16 +179,16 @@ class Pods:
         """
         expected = parse_resource_version(resource_version) if resource_version else None
 
-        def changed(pod: Pod) -> Pod:
-            _require_record(pod)
+        def apply_change(pod: Pod) -> Pod:
+            _reject_real_pod(pod)
             return change.applied_to(pod)
 
         try:
             return await self._objects.update(
-                namespace or NAMESPACE_DEFAULT, name, changed, expected=expected
+                namespace or NAMESPACE_DEFAULT, name, apply_change, expected=expected
             )
-        except _RealPodError as found:
-            pod = found.pod
+        except _RealPodError as error:
+            pod = error.pod
         await self._real_pods.update(user, pod, change.as_patch(), str(expected or ""))
         return await self.get(namespace, name)
 
@@ -202,10 +202,10 @@ class Pods:
         expected = parse_resource_version(resource_version) if resource_version else None
         try:
             return await self._objects.delete(
-                namespace or NAMESPACE_DEFAULT, name, expected=expected, check=_require_record
+                namespace or NAMESPACE_DEFAULT, name, expected=expected, check=_reject_real_pod
             )
-        except _RealPodError as found:
-            pod = found.pod
+        except _RealPodError as error:
+            pod = error.pod
         return await self._real_pods.delete(user, pod, str(expected or ""))
 
     def watch(
@@ -216,31 +216,31 @@ class Pods:
         It starts after `resource_version`. Without one, or with `0`, it starts with the existing
         pods.
         """
-        seen = parse_resource_version(resource_version or "0")
+        start_version = parse_resource_version(resource_version or "0")
         watch = self._objects.watch(
             WatchQuery(
                 namespace=listed_namespace(namespace),
                 selector=selector,
-                resource_version=seen or None,
+                resource_version=start_version or None,
             )
         )
-        return self._shown_changes(watch)
+        return self._redacted_changes(watch)
 
     @asynccontextmanager
-    async def _shown_changes(
+    async def _redacted_changes(
         self, watch: AbstractAsyncContextManager[AsyncIterator[Changes[Pod]]]
     ) -> AsyncIterator[AsyncIterator[Changes[Pod]]]:
-        def shown(change: Change[Pod]) -> Change[Pod]:
-            return Change(change.type, self._real_pods.shown(change.item))
+        def redact(change: Change[Pod]) -> Change[Pod]:
+            return Change(change.type, self._real_pods.redact(change.item))
 
         async with watch as batches:
             yield (
-                replace(batch, changes=tuple(map(shown, batch.changes))) async for batch in batches
+                replace(batch, changes=tuple(map(redact, batch.changes))) async for batch in batches
             )
 
 
-def listed_namespace(text: str) -> Namespace | None:
+def listed_namespace(namespace: str) -> Namespace | None:
     """Return the namespace to list: the default one for "", and None for `*`, which means all."""
-    if text == ALL_NAMESPACES:
+    if namespace == ALL_NAMESPACES:
         return None
-    return check_namespace(text) if text else NAMESPACE_DEFAULT
+    return check_namespace(namespace) if namespace else NAMESPACE_DEFAULT

@@ -1,4 +1,4 @@
-"""Pods as they are stored, and as the flat APIs show them."""
+"""Pods as they are stored, and as the REST and gRPC APIs show them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PHASE_LENGTH_MAX = 63
 
 
 class PodSpec(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The desired state: the node of the pod, once it is chosen.
+    """The desired state: the node that the pod is assigned to.
 
     Only pods of the Kubernetes API have containers.
     """
@@ -36,7 +36,7 @@ class Pod(Resource, frozen=True, rename="camel", omit_defaults=True):
 
 
 class PodView(msgspec.Struct, frozen=True):
-    """A pod in the flat APIs. `resource_version` makes writes conditional."""
+    """A pod in the REST and gRPC APIs. `resource_version` makes writes conditional."""
 
     name: str
     namespace: str
@@ -52,7 +52,7 @@ class PodView(msgspec.Struct, frozen=True):
 
 
 def view_of(pod: Pod) -> PodView:
-    """Return the flat form of a pod."""
+    """Convert a stored pod for the API."""
     meta = pod.metadata
     return PodView(
         meta.name,
@@ -74,18 +74,18 @@ def updated_at(pod: Pod) -> str:
     return pod.metadata.update_timestamp or pod.metadata.creation_timestamp
 
 
-def check_pod(pod: Pod) -> None:
-    """Raise `Invalid` with the field of the flat form if a pod breaks a rule."""
+def validate_pod(pod: Pod) -> None:
+    """Validate a pod. Raises `Invalid` with the API's field name."""
     check_name(pod.metadata.name)
     check_namespace(pod.metadata.namespace)
     check_labels(pod.metadata.labels)
     check_annotations(pod.metadata.annotations)
     if pod.spec.node_name:
         check_subdomain(pod.spec.node_name, "node_name")
-    _check_phase(pod.status.phase)
+    _validate_phase(pod.status.phase)
 
 
-def _check_phase(phase: str) -> None:
+def _validate_phase(phase: str) -> None:
     if len(phase) > PHASE_LENGTH_MAX:
         raise Invalid(
             f"status has {len(phase)} characters, at most {PHASE_LENGTH_MAX} are allowed",

@@ -1,4 +1,4 @@
-"""This server as one of several: its role, and a store that forwards to the current primary.
+"""This server's role in replication, and a store that forwards writes to the current primary.
 
 The Rust core replicates by itself. This module checks its state several times a second and after
 each command of the operator, so that the store forwards to the right server.
@@ -47,7 +47,7 @@ PRIMARY_WAIT_S_MAX = 3.0
 
 
 class ServerAddresses(Protocol):
-    """Where clients reach this server's ports. Empty until a port is open."""
+    """The advertised addresses of this server. Each is empty until its listener is open."""
 
     rest_address: str
     grpc_address: str
@@ -55,7 +55,7 @@ class ServerAddresses(Protocol):
 
 
 class Membership:
-    """The `Replicator` of `Roles`."""
+    """Implements `Replicator` on the Rust core, and keeps `store` forwarding to the primary."""
 
     def __init__(
         self, core: Replication, own: EmbeddedStore, settings: Settings, addresses: ServerAddresses
@@ -67,9 +67,9 @@ class Membership:
         self._token = settings.replication.token
         self._last_leader = ""
         self.promoting: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
-        """Surrounds a promotion, and can reject it."""
+        """A context around each promotion, which can reject it."""
         self.recovering: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
-        """Surrounds a promotion that may lose writes."""
+        """A context around a promotion that may lose writes."""
         self._promotion = asyncio.Lock()
         self.store = ForwardingStore(
             own,
@@ -81,7 +81,7 @@ class Membership:
     @property
     def is_leader(self) -> bool:
         """Whether this server is the primary."""
-        return self.look().role == "primary"
+        return self.current_state().role == "primary"
 
     @property
     def leader_address(self) -> str:
@@ -90,40 +90,40 @@ class Membership:
 
     def state(self) -> ReplicationState:
         """Return the current state; see `Replicator.state`."""
-        return msgspec.structs.replace(self.look(), tails=self._core.tails())
+        return msgspec.structs.replace(self.current_state(), tails=self._core.tails())
 
-    def look(self) -> ReplicationState:
-        """Return the current state without `tails`, which need to read a directory."""
+    def current_state(self) -> ReplicationState:
+        """Return the state without `tails`, which requires reading a directory."""
         state = self._core.state()
         if state.primary is not None and state.primary.rest_address:
             self._last_leader = state.primary.rest_address
         return state
 
-    async def find_role(self) -> None:
+    async def resolve_role(self) -> None:
         """Ask the peers whether this server was replaced, before it accepts a write."""
         await self._core.ask_peers()
         await self.follow_role()
 
     async def promote(self, *, force: bool = False) -> None:
         """Become the primary; see `Replicator.promote`."""
-        lacked = self.look().missing
+        missing = self.current_state().missing
         async with self._promotion, self.promoting(), self._recovery():
             await self._core.promote(force=force)
             # The last primary may have had an older version, whose clients could write them.
             await ServerSecrets.of(self._own).renew()
             await self.follow_role()
-        _log.warning("this server is the primary now", **self._position(), lacked=lacked or None)
+        _log.warning("this server is the primary now", **self._log_fields(), lacked=missing or None)
 
     def _recovery(self) -> AbstractAsyncContextManager[None]:
-        return self.recovering() if _may_lose_writes(self.look()) else nullcontext()
+        return self.recovering() if _may_lose_writes(self.current_state()) else nullcontext()
 
     async def demote(self) -> None:
         """Become a standby; see `Replicator.demote`."""
         await self._core.demote()
-        _log.warning("this server is a standby now", **self._position())
+        _log.warning("this server is a standby now", **self._log_fields())
         await self.follow_role()
 
-    def _position(self) -> dict[str, int]:
+    def _log_fields(self) -> dict[str, int]:
         state = self._core.state()
         return {"term": state.term, "revision": state.revision}
 
@@ -131,13 +131,13 @@ class Membership:
         """Apply revisions of the primary; see `Replicator.apply`."""
         return await self._core.copy_revisions(
             [
-                (sent.revision, [(w.key, w.value, w.lease) for w in sent.writes])
+                (sent.revision, [(write.key, write.value, write.lease) for write in sent.writes])
                 for sent in revisions
             ]
         )
 
-    def knows(self, token: str) -> bool:
-        """Return whether this is the peers' token; see `Replicator.knows`."""
+    def is_peer_token(self, token: str) -> bool:
+        """Return whether a token is `replication.token`."""
         return bool(self._token) and hmac.compare_digest(token.encode(), self._token.encode())
 
     async def restore(self, pieces: AsyncIterable[DumpPiece]) -> Revision:
@@ -148,7 +148,7 @@ class Membership:
 
     def check_copy(self) -> None:
         """Raise `Conflict` on a standby that never got a copy of the data."""
-        state = self.look()
+        state = self.current_state()
         if state.missing and state.revision <= EMPTY_STORE_REVISION:
             raise Conflict(
                 f"there is no data to save: {state.missing}",
@@ -159,11 +159,11 @@ class Membership:
         """Raise `NotLeader` on a standby: snapshots are restored on the primary."""
         if self.is_leader:
             return
-        is_found = self.look().primary is not None
+        has_primary = self.current_state().primary is not None
         raise NotLeader(
             "this server is a standby: restore the snapshot on the primary",
             leader=self._last_leader or None,
-            **({} if is_found else {"hint": NO_PRIMARY_HINT}),
+            **({} if has_primary else {"hint": NO_PRIMARY_HINT}),
         )
 
     async def follow_role(self) -> bool:
@@ -171,12 +171,12 @@ class Membership:
 
         Returns whether the primary is known. On the primary there is nothing to forward.
         """
-        state = self.look()
+        state = self.current_state()
         if state.role == "primary":
             await self.store.lead()
             return True
-        in_reach = state.primary.etcd_address if state.primary else ""
-        await self.store.follow(in_reach, self._last_leader)
+        primary_address = state.primary.etcd_address if state.primary else ""
+        await self.store.follow(primary_address, self._last_leader)
         return state.primary is not None
 
     async def find_primary(self) -> None:
@@ -196,7 +196,7 @@ class Membership:
         )
 
     async def run(self) -> None:
-        """Follow the role until cancelled."""
+        """Keep the store's forwarding in line with the role, until cancelled."""
         self.connect()
         while True:
             await self.follow_role()
@@ -218,14 +218,14 @@ def _may_lose_writes(state: ReplicationState) -> bool:
 
 def replication_options(settings: Settings, listen: Address) -> ReplicationOptions:
     """Translate the settings for the core."""
-    wanted, tls = settings.replication, tls_of(settings, "peer")
+    config, tls = settings.replication, tls_of(settings, "peer")
     return ReplicationOptions(
-        role="primary" if wanted.role == "primary" else "standby",
+        role="primary" if config.role == "primary" else "standby",
         node_id=settings.node.id,
         listen_address=str(listen),
         peer_addresses=tuple(str(address) for address in settings.node.peer_addresses),
         etcd_scheme="" if tls_of(settings, "etcd") is None else HTTPS,
-        token=wanted.token,
+        token=config.token,
         tls=None
         if tls is None
         else PeerTls(
@@ -235,30 +235,30 @@ def replication_options(settings: Settings, listen: Address) -> ReplicationOptio
             client_auth=tls.client_auth,
             reload_interval_s=settings.security.reload_interval.seconds,
         ),
-        peer_timeout_s=wanted.peer_timeout.seconds,
-        retry_interval_s=wanted.retry_interval.seconds,
-        retries_max=wanted.max_retries,
+        peer_timeout_s=config.peer_timeout.seconds,
+        retry_interval_s=config.retry_interval.seconds,
+        retries_max=config.max_retries,
     )
 
 
-def _store_of_primary(address: str, settings: Settings, copy: EmbeddedStore) -> RemoteStore:
+def _store_of_primary(address: str, settings: Settings, local_store: EmbeddedStore) -> RemoteStore:
     from decube.store.remote import RemoteOptions, RemoteStore, TlsOptions  # noqa: PLC0415 - grpc
 
-    own = tls_of(settings, "etcd")
+    listener_tls = tls_of(settings, "etcd")
     tls = None
-    if own is not None:
-        # All servers have certificates of one authority and show them to each other.
-        trusted = settings.security.listeners.etcd.ca_file or settings.security.ca_file
+    if listener_tls is not None:
+        # All servers have certificates of one CA, and present them to each other.
+        ca_file = settings.security.listeners.etcd.ca_file or settings.security.ca_file
         tls = TlsOptions(
-            ca_file=Path(trusted) if trusted else None,
-            cert_file=own.certificate.path,
-            key_file=own.private_key.path,
+            ca_file=Path(ca_file) if ca_file else None,
+            cert_file=listener_tls.certificate.path,
+            key_file=listener_tls.private_key.path,
         )
     return RemoteStore(
         RemoteOptions(
             endpoints=(address,),
             tls=tls,
-            identify=lambda: server_metadata(copy, copy.server_proof()),
+            identify=lambda: server_metadata(local_store, local_store.server_proof()),
             request_timeout_s=settings.store.request_timeout.seconds,
         )
     )

@@ -28,23 +28,29 @@ class ReplicationMetrics(Collector):
     def collect(self) -> Iterator[Metric]:
         """Return the current values."""
         state = self._replicator.state()
-        text = "Age of the oldest revision that this server lacks; 0 for a primary"
-        yield GaugeMetricFamily("decube_replication_lag_seconds", text, value=state.lag_seconds)
-        text = "The term of replication, raised by each promotion"
-        yield GaugeMetricFamily("decube_replication_term", text, value=state.term)
-        text = "1 while this server is the primary"
+        help_text = "Age of the oldest revision that this server lacks; 0 for a primary"
+        yield GaugeMetricFamily(
+            "decube_replication_lag_seconds", help_text, value=state.lag_seconds
+        )
+        help_text = "The term of replication, raised by each promotion"
+        yield GaugeMetricFamily("decube_replication_term", help_text, value=state.term)
+        help_text = "1 while this server is the primary"
         primary = float(state.role == "primary")
-        yield GaugeMetricFamily("decube_replication_is_primary", text, value=primary)
-        text = "1 unless this server is a standby that lacks data of its cluster"
-        yield GaugeMetricFamily("decube_replication_has_copy", text, value=float(state.has_copy))
-        text = "1 while this server and another primary refuse each other"
+        yield GaugeMetricFamily("decube_replication_is_primary", help_text, value=primary)
+        help_text = "1 unless this server is a standby that lacks data of its cluster"
+        yield GaugeMetricFamily(
+            "decube_replication_has_copy", help_text, value=float(state.has_copy)
+        )
+        help_text = "1 while this server and another primary reject each other"
         conflict = float(bool(state.conflict))
-        yield GaugeMetricFamily("decube_replication_conflict", text, value=conflict)
-        text = "Files of writes that were never replicated"
-        yield GaugeMetricFamily("decube_replication_tails", text, value=len(state.tails))
+        yield GaugeMetricFamily("decube_replication_conflict", help_text, value=conflict)
+        help_text = "Files of writes that were never replicated"
+        yield GaugeMetricFamily("decube_replication_tails", help_text, value=len(state.tails))
         connected = _by_peer("connected", "1 while the peer is connected")
-        text = "Age of the oldest revision that the peer lacks; an upper bound while disconnected"
-        lag = _by_peer("lag_seconds", text)
+        help_text = (
+            "Age of the oldest revision that the peer lacks; an upper bound while disconnected"
+        )
+        lag = _by_peer("lag_seconds", help_text)
         revision = _by_peer("revision", "The revision that the peer has")
         for peer in state.peers:
             connected.add_metric((peer.address,), float(peer.connected))
@@ -54,5 +60,5 @@ class ReplicationMetrics(Collector):
         yield from (connected, lag, revision)
 
 
-def _by_peer(name: str, text: str) -> GaugeMetricFamily:
-    return GaugeMetricFamily(f"decube_replication_peer_{name}", text, labels=("peer",))
+def _by_peer(name: str, help_text: str) -> GaugeMetricFamily:
+    return GaugeMetricFamily(f"decube_replication_peer_{name}", help_text, labels=("peer",))

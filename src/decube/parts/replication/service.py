@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class SentWrite(msgspec.Struct, frozen=True):
-    """A key with its new value, None if it was deleted, and the lease it is attached to."""
+    """A replicated write: a key, its new value or None for a deletion, and its lease."""
 
     key: bytes
     value: bytes | None
@@ -24,14 +24,14 @@ class SentWrite(msgspec.Struct, frozen=True):
 
 
 class SentRevision(msgspec.Struct, frozen=True):
-    """All writes of one revision."""
+    """All writes of one revision, as a primary sends them with `ReplicateState`."""
 
     revision: int
     writes: tuple[SentWrite, ...]
 
 
 class Replicator(Protocol):
-    """The replication of this server's store. `Membership` is one."""
+    """The replication of this server's store. `Membership` implements it."""
 
     def state(self) -> ReplicationState:
         """Return the current state; never blocks."""
@@ -56,7 +56,7 @@ class Replicator(Protocol):
         """
         ...
 
-    def knows(self, token: str) -> bool:
+    def is_peer_token(self, token: str) -> bool:
         """Return whether this is the token that the peers share."""
         ...
 
@@ -77,25 +77,25 @@ class Roles:
 
     async def promote(self, *, force: bool = False) -> ReplicationState:
         """Make this standby the primary; see `Replicator.promote`."""
-        replicator = self._required()
+        replicator = self._require_replicator()
         await replicator.promote(force=force)
         return replicator.state()
 
     async def demote(self) -> ReplicationState:
         """Make this primary a standby; see `Replicator.demote`."""
-        replicator = self._required()
+        replicator = self._require_replicator()
         await replicator.demote()
         return replicator.state()
 
     async def apply(
         self, revisions: Sequence[SentRevision], *, token: str, term: int = 0
     ) -> ReplicationState:
-        """Apply revisions that a primary sent; those that are here already are ignored.
+        """Apply revisions that a primary sent; known revisions are ignored.
 
         Raises `Unauthenticated`, `Conflict` (an old term; see `Replicator.apply`) and `Invalid`.
         """
-        replicator = self._required()
-        if not replicator.knows(token):
+        replicator = self._require_replicator()
+        if not replicator.is_peer_token(token):
             raise Unauthenticated(
                 "send the value of replication.token; this token is a different one"
             )
@@ -105,7 +105,7 @@ class Roles:
         await replicator.apply(revisions)
         return replicator.state()
 
-    def _required(self) -> Replicator:
+    def _require_replicator(self) -> Replicator:
         if self._replicator is None:
             raise Conflict(
                 "this server does not replicate: set replication.role to primary or standby"

@@ -1,4 +1,4 @@
-"""The current and last activities of this server with snapshots, in memory.
+"""Tracks the progress and results of this server's snapshot operations, in memory.
 
 An activity is the creation, verification or restore of one snapshot, with its progress and result.
 The last `ENDED_MAX` results are kept, so that the API can report why an activity failed.
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from decube.parts.snapshots.manifest import Kind, Manifest
 
 ENDED_MAX: Final = 32
-_ALL: Final = 100.0
+_COMPLETE: Final = 100.0
 # An estimate never reaches 100.
-_ALMOST: Final = 99.0
+_ESTIMATE_MAX: Final = 99.0
 # Below this percentage the speed is not known well enough.
 _ESTIMATE_FROM: Final = 2.0
 
@@ -38,7 +38,7 @@ Outcome = Literal["running", "completed", "failed"]
 
 @dataclass(eq=False)
 class Activity:
-    """One activity, a context while it runs. `bytes_total` is an estimate during a creation."""
+    """The progress of one operation. As a context manager, it records the outcome."""
 
     id: str
     phase: Phase
@@ -57,7 +57,7 @@ class Activity:
     failed_at: str = ""
 
     def __post_init__(self) -> None:
-        self._began_s = self.clock.monotonic_s()
+        self._started_s = self.clock.monotonic_s()
 
     def advance(self, bytes_done: int, chunks_done: int) -> None:
         """Record the progress."""
@@ -70,7 +70,7 @@ class Activity:
 
     def __exit__(
         self,
-        kind: type[BaseException] | None,
+        error_type: type[BaseException] | None,
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
@@ -93,36 +93,36 @@ class Activity:
     @property
     def elapsed_s(self) -> float:
         """Seconds since the start."""
-        return self.clock.monotonic_s() - self._began_s
+        return self.clock.monotonic_s() - self._started_s
 
     @property
     def percent(self) -> float:
         """The progress in percent."""
         if self.outcome == "completed":
-            return _ALL
+            return _COMPLETE
         share = self.bytes_done / self.bytes_total if self.bytes_total else 0.0
-        return min(round(share * _ALL, 1), _ALMOST)
+        return min(round(share * _COMPLETE, 1), _ESTIMATE_MAX)
 
     def progress(self) -> SnapshotProgress:
-        """Return the progress in the API's shape."""
-        left = ""
+        """Return the progress for the API."""
+        remaining = ""
         if self.outcome == "running" and self.percent >= _ESTIMATE_FROM:
-            left_s = self.elapsed_s * (_ALL - self.percent) / self.percent
-            left = str(Duration.of_seconds(round(left_s)))
+            remaining_s = self.elapsed_s * (_COMPLETE - self.percent) / self.percent
+            remaining = str(Duration.of_seconds(round(remaining_s)))
         return SnapshotProgress(
             id=self.id,
             phase=self.phase if self.outcome == "running" else self.outcome,
             progress=self.percent,
             chunks_total=self.chunks_total,
             chunks_uploaded=self.chunks_done,
-            estimated_time_remaining=left,
+            estimated_time_remaining=remaining,
             errors=[self.error] if self.error else [],
             error_code=self.error_code,
             failed_at=self.failed_at,
         )
 
     def view(self) -> SnapshotView:
-        """Return a snapshot that is not completed, in the API's shape."""
+        """Return the unfinished snapshot for the API."""
         return SnapshotView(
             id=self.id,
             name=self.name,
@@ -143,19 +143,21 @@ class Activities:
 
     def add(self, activity: Activity) -> Activity:
         """Add an activity, and remove the oldest results."""
-        ended = [known for known in self._all if known.outcome != "running"]
-        for known in ended[: max(0, len(ended) - ENDED_MAX + 1)]:
-            self._all.remove(known)
+        finished = [earlier for earlier in self._all if earlier.outcome != "running"]
+        for oldest in finished[: max(0, len(finished) - ENDED_MAX + 1)]:
+            self._all.remove(oldest)
         self._all.append(activity)
         return activity
 
     def running(self, *phases: Phase) -> list[Activity]:
         """Return the running activities in some phases."""
         return [
-            known for known in self._all if known.outcome == "running" and known.phase in phases
+            activity
+            for activity in self._all
+            if activity.outcome == "running" and activity.phase in phases
         ]
 
-    def refuse_while(self, phase: Phase) -> None:
+    def reject_while(self, phase: Phase) -> None:
         """Raise `Conflict`, with the snapshot's id, while an activity is in a phase."""
         for activity in self.running(phase):
             raise Conflict(
@@ -165,46 +167,59 @@ class Activities:
 
     def newest(self, snapshot_id: str) -> Activity | None:
         """Return the running activity of a snapshot, or else its last one."""
-        found = [known for known in self._all if known.id == snapshot_id]
-        found.sort(key=lambda known: known.outcome == "running")
-        return found[-1] if found else None
+        matches = [activity for activity in self._all if activity.id == snapshot_id]
+        matches.sort(key=lambda activity: activity.outcome == "running")
+        return matches[-1] if matches else None
 
     def unfinished_creations(self) -> list[Activity]:
         """Return the creations that run or failed."""
         return [
-            known
-            for known in self._all
-            if known.phase == "creating" and known.outcome != "completed"
+            activity
+            for activity in self._all
+            if activity.phase == "creating" and activity.outcome != "completed"
         ]
 
     def drop(self, activity: Activity) -> None:
         """Remove an activity."""
         self._all.remove(activity)
 
-    def read_whole(self, snapshot_id: str) -> None:
-        """Remove the failures of a snapshot that was read without an error."""
-        for known in tuple(self._all):
-            if known.id == snapshot_id and known.outcome == "failed" and known.phase != "creating":
-                self._all.remove(known)
+    def clear_failures(self, snapshot_id: str) -> None:
+        """Forget the failed reads of a snapshot, after it was read completely without an error."""
+        for activity in tuple(self._all):
+            if (
+                activity.id == snapshot_id
+                and activity.outcome == "failed"
+                and activity.phase != "creating"
+            ):
+                self._all.remove(activity)
 
-    def read_unchecked(self, activity: Activity) -> None:
+    def drop_if_known_damaged(self, activity: Activity) -> None:
         """Remove a restore without hash checks if the snapshot is known to be damaged.
 
         Otherwise its success would hide the damage.
         """
-        if any(k.id == activity.id and k.error_code == Damaged.code for k in self._all):
+        if any(
+            earlier.id == activity.id and earlier.error_code == Damaged.code
+            for earlier in self._all
+        ):
             self.drop(activity)
 
     def forget(self, snapshot_id: str) -> bool:
         """Remove the results of a snapshot; return whether its creation had failed."""
-        ended = [a for a in self._all if a.id == snapshot_id and a.outcome != "running"]
-        for known in ended:
-            self._all.remove(known)
-        return any(a.phase == "creating" and a.outcome == "failed" for a in ended)
+        finished = [
+            activity
+            for activity in self._all
+            if activity.id == snapshot_id and activity.outcome != "running"
+        ]
+        for activity in finished:
+            self._all.remove(activity)
+        return any(
+            activity.phase == "creating" and activity.outcome == "failed" for activity in finished
+        )
 
 
 def view_of(manifest: Manifest) -> SnapshotView:
-    """Return a completed snapshot in the API's shape."""
+    """Convert the manifest of a completed snapshot for the API."""
     return SnapshotView(
         id=manifest.id,
         name=manifest.name,
@@ -223,7 +238,7 @@ def view_of(manifest: Manifest) -> SnapshotView:
         tool_version=manifest.tool_version,
         cluster_id=manifest.cluster_id,
         secret_id=(manifest.keyring.secret_id if manifest.keyring else "") or UNSET,
-        progress=_ALL,
+        progress=_COMPLETE,
     )
 
 
@@ -232,7 +247,7 @@ def progress_of(manifest: Manifest) -> SnapshotProgress:
     return SnapshotProgress(
         id=manifest.id,
         phase="completed",
-        progress=_ALL,
+        progress=_COMPLETE,
         chunks_total=len(manifest.chunks),
         chunks_uploaded=len(manifest.chunks),
         estimated_time_remaining="0s",

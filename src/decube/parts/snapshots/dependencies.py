@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 
 
 def any_role() -> None:
-    """Allow a restore on a server without a role in replication."""
+    """Allow a restore; the default of `check_role` without replication."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PreparedRestore:
-    """How to restore one dump: through `around`, and changed by `rewrite` if there is one.
+    """The hooks of one restore: `around` wraps it, and `rewrite` transforms the dump.
 
     `consequences` is filled when the restore ends.
     """
@@ -46,11 +46,11 @@ class Recovery(Protocol):
     """Corrects runs and credentials after a restore. Both methods read only a part of a dump."""
 
     async def preview(self, dump: AsyncIterator[bytes]) -> Sequence[Consequence]:
-        """Return what the restore of a dump would do."""
+        """Return the consequences that restoring a dump would have."""
         ...
 
     async def prepare(self, dump: AsyncIterator[bytes], *, is_own: bool) -> PreparedRestore:
-        """Return how to restore a dump, which `is_own` if it was taken from this store."""
+        """Return the hooks for restoring a dump. `is_own`: it was taken from this store."""
         ...
 
 
@@ -83,7 +83,7 @@ class DumpSource(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotDependencies:
-    """The store, and the snapshots of a location. `ServerRole` describes the next fields."""
+    """The store and the snapshot location. `ServerRole` describes the optional fields."""
 
     source: DumpSource
     index: SnapshotIndex

@@ -21,9 +21,9 @@ Kind = Literal["manual", "automatic"]
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """A manifest. `checksum` is the SHA-256 of the whole plain dump in hex.
+    """The metadata of a snapshot. `checksum` is the SHA-256 of the whole plain dump in hex.
 
-    `keyring` says what decrypts the encrypted values in the dump; None if that is not known.
+    `keyring` has the ids of the keys that decrypt values in the dump; None if they are unknown.
     """
 
     format: Literal["decube-snapshot"] = FORMAT
@@ -47,7 +47,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     chunks: tuple[ChunkEntry, ...] = ()
 
 
-def _defect(manifest: Manifest) -> str | None:
+def _validate(manifest: Manifest) -> str | None:
     if not _REVISION.fullmatch(manifest.etcd_revision):
         return f"etcd_revision is {shown(manifest.etcd_revision)}, not a revision"
     return None
@@ -60,5 +60,5 @@ SNAPSHOT_FORMAT: Final = ManifestFormat(
     version=FORMAT_VERSION,
     type=Manifest,
     id_prefix="snap",
-    defect=_defect,
+    defect=_validate,
 )

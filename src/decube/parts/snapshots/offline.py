@@ -32,40 +32,40 @@ class OpenSnapshot(NamedTuple):
 
 
 async def find_snapshots(
-    place: str, wanted: Callable[[Manifest], bool] | None = None
+    source: str, matches: Callable[[Manifest], bool] | None = None
 ) -> tuple[SnapshotIndex, list[Manifest]]:
-    """Find the snapshot that a place names, otherwise the newest, or all `wanted` ones.
+    """Find the snapshot that `source` names, else the newest, or all that satisfy `matches`.
 
     The list has at least one snapshot, the newest first. If the newest cannot be read, that is an
-    error: an older one would silently lose the writes since. With `wanted`, unreadable ones are
+    error: an older one would silently lose the writes since. With `matches`, unreadable ones are
     skipped, because the log that is applied afterwards contains those writes.
 
     Raises `Invalid`, `NotFound`, `Damaged`, `Unimplemented` and what the location raises.
     """
-    location, snapshot_id = parse_snapshot_url(place)
+    location, snapshot_id = parse_snapshot_url(source)
     allowed = allows_metadata(os.environ)
     index = SnapshotIndex(open_location(location, os.environ, metadata_allowed=allowed))
-    await asyncio.to_thread(_check_is_there, index.location)
+    await asyncio.to_thread(_validate_directory_exists, index.location)
     if snapshot_id:
         return index, [await index.get(snapshot_id)]
-    if wanted is None:
-        return index, [await _newest(index, place)]
-    known = await index.page(limit=sys.maxsize)
-    found = [manifest for manifest in known.manifests if wanted(manifest)]
-    if not found:
-        count, unreadable = len(known.manifests), known.unreadable
-        what = f"no snapshot early enough among {count}" if count else "no snapshot"
-        rest = f"; {unreadable} cannot be read" if unreadable else ""
-        oldest = _age_of(known.manifests[-1]) if count else ""
-        raise NotFound(f"there is {what} in {place}{oldest}{rest}")
-    return index, found
+    if matches is None:
+        return index, [await _newest(index, source)]
+    page = await index.page(limit=sys.maxsize)
+    manifests = [manifest for manifest in page.manifests if matches(manifest)]
+    if not manifests:
+        count, unreadable = len(page.manifests), page.unreadable
+        subject = f"no snapshot early enough among {count}" if count else "no snapshot"
+        suffix = f"; {unreadable} cannot be read" if unreadable else ""
+        oldest = _describe_oldest(page.manifests[-1]) if count else ""
+        raise NotFound(f"there is {subject} in {source}{oldest}{suffix}")
+    return index, manifests
 
 
-def _age_of(oldest: Manifest) -> str:
+def _describe_oldest(oldest: Manifest) -> str:
     return f": the oldest, {oldest.id}, has revision {oldest.etcd_revision}, {oldest.created_at}"
 
 
-def _check_is_there(location: Location) -> None:
+def _validate_directory_exists(location: Location) -> None:
     """Raise `Invalid` for a directory that does not exist, instead of `NotFound` for a snapshot."""
     if isinstance(location, DirectoryLocation):
         with suppress(OSError):  # the first read reports it
@@ -78,27 +78,27 @@ def _check_is_there(location: Location) -> None:
                 )
 
 
-async def _newest(index: SnapshotIndex, place: str) -> Manifest:
-    found = await index.newest()
-    if found.unreadable is not None:
-        other = found.manifest.id if found.manifest else None
-        raise _newest_is_unreadable(index, found.unreadable, other) from found.unreadable
-    if found.manifest is None:
-        raise NotFound(f"there is no snapshot in {place}")
-    return found.manifest
+async def _newest(index: SnapshotIndex, source: str) -> Manifest:
+    newest = await index.newest()
+    if newest.unreadable is not None:
+        previous_id = newest.manifest.id if newest.manifest else None
+        raise _newest_is_unreadable(index, newest.unreadable, previous_id) from newest.unreadable
+    if newest.manifest is None:
+        raise NotFound(f"there is no snapshot in {source}")
+    return newest.manifest
 
 
 def _newest_is_unreadable(
-    index: SnapshotIndex, error: DecubeError, other: str | None
+    index: SnapshotIndex, error: DecubeError, previous_id: str | None
 ) -> DecubeError:
     """Return the error for the newest snapshot, with a hint how to restore the one before it."""
     url = index.location.url
     hint = "no other snapshot there can be read"
-    if other is not None:
-        hint = f"to restore the one before it, without later writes: --from {url}/{other}"
-    failed = type(error)(f"cannot restore the newest snapshot in {url}: {error.message}")
-    failed.details = {**error.details, "hint": hint}
-    return failed
+    if previous_id is not None:
+        hint = f"to restore the one before it, without later writes: --from {url}/{previous_id}"
+    translated = type(error)(f"cannot restore the newest snapshot in {url}: {error.message}")
+    translated.details = {**error.details, "hint": hint}
+    return translated
 
 
 @asynccontextmanager
@@ -119,14 +119,14 @@ async def open_snapshot(
 
 @contextmanager
 def blocking_iterator(pieces: AsyncGenerator[bytes, None]) -> Iterator[Iterator[bytes]]:
-    """Let a thread read a stream of the event loop; after the block, its next read fails."""
+    """Adapt an async stream for a worker thread. After the block, its next read fails."""
     loop = asyncio.get_running_loop()
     ended = False
 
     def read() -> Iterator[bytes]:
         while not ended:
-            coming = asyncio.run_coroutine_threadsafe(_next(pieces), loop)
-            if (piece := coming.result()) is None:
+            future = asyncio.run_coroutine_threadsafe(_next(pieces), loop)
+            if (piece := future.result()) is None:
                 return
             yield piece
         raise Closed("the restore was cancelled")

@@ -104,16 +104,16 @@ class SnapshotsPart(Part):
 
     def tasks(self) -> Sequence[Task]:
         """Return the task that creates snapshots on a schedule and deletes old ones."""
-        wanted = self._settings
+        settings = self._settings
         plan = SchedulePlan(
-            interval_s=wanted.interval.seconds if wanted.enabled else None,
-            retention_count=wanted.retention_count,
+            interval_s=settings.interval.seconds if settings.enabled else None,
+            retention_count=settings.retention_count,
             # The data directory is locked by this process.
-            exclusive=not wanted.location,
+            exclusive=not settings.location,
         )
         schedule = SnapshotSchedule(self._service, self._store, plan, self._role.is_leader)
         return (Task("snapshots", schedule.run),)
 
     async def close(self) -> None:
-        """End the running creation, and answer the requests that wait for it."""
+        """End the running creation, and fail the requests that wait for it."""
         await self._service.close()

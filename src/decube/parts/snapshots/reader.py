@@ -25,44 +25,11 @@ if TYPE_CHECKING:
     from decube.store.dump_files import DumpPiece
 
 
-class SnapshotReader(ChunkReader):
-    """Reads one snapshot of a location."""
-
-    @asynccontextmanager
-    async def pieces(
-        self,
-        *,
-        check_hashes: bool,
-        on_progress: Callable[[int, int], None],
-        rewrite: Rewrite | None = None,
-    ) -> AsyncIterator[AsyncIterator[DumpPiece]]:
-        """Read the dump for a store: as files if its chunks are unchanged parts in local files."""
-        local = self._location.files
-        if self.is_plain and local is not None and rewrite is None:
-            async with aclosing(self._files(local, on_progress, digested=check_hashes)) as files:
-                yield files
-            return
-        dump = self.content(check_hashes=check_hashes, on_progress=on_progress)
-        wanted = dump if rewrite is None else rewrite(dump)
-        async with aclosing(dump), aclosing(wanted), read_ahead(wanted) as ahead:
-            yield ahead
-
-    async def _files(
-        self, local: LocalFiles, on_progress: Callable[[int, int], None], *, digested: bool
-    ) -> AsyncGenerator[ChunkFile, None]:
-        size_bytes = 0
-        for number, entry in enumerate(self._manifest.chunks, start=1):
-            path = local.path(f"{self._folder}/{entry.name}")
-            size_bytes += entry.plain_bytes
-            on_read = partial(on_progress, size_bytes, number)
-            yield ChunkFile(self.called(entry), entry, path, digested, on_read)
-
-
 @dataclass(frozen=True, slots=True)
 class ChunkFile:
-    """A `DumpFile` of the store. Every error names the chunk as `what`."""
+    """An uncompressed, unencrypted chunk in a local file, which the engine reads directly."""
 
-    what: str
+    description: str
     entry: ChunkEntry
     path: Path
     digested: bool
@@ -76,14 +43,47 @@ class ChunkFile:
     def finish(self, size_bytes: int, sha256: str | None) -> None:
         """Compare a file that was read with the manifest. Raises `Damaged`."""
         if missing := self.entry.stored_bytes - size_bytes:
-            raise Damaged(f"{self.what} is damaged: it is {missing} bytes short")
+            raise Damaged(f"{self.description} is damaged: it is {missing} bytes short")
         if sha256 is not None and sha256 != self.entry.sha256:
-            raise Damaged(f"{self.what} is damaged: its SHA-256 differs from the manifest's")
+            raise Damaged(f"{self.description} is damaged: its SHA-256 differs from the manifest's")
         if size_bytes != self.entry.plain_bytes:
-            raise Damaged(f"{self.what} is damaged: its length differs from the manifest's")
+            raise Damaged(f"{self.description} is damaged: its length differs from the manifest's")
         self.on_read()
 
     def unreadable(self, error: OSError) -> Exception:
-        """Translate an error of the system; a missing file is damage of the snapshot."""
-        failed = failure("read", self.path, error)
-        return missing_chunk(self.what) if isinstance(failed, NotFound) else failed
+        """Translate an `OSError`. A missing file means that the snapshot is damaged."""
+        translated = failure("read", self.path, error)
+        return missing_chunk(self.description) if isinstance(translated, NotFound) else translated
+
+
+class SnapshotReader(ChunkReader):
+    """Reads one snapshot of a location."""
+
+    @asynccontextmanager
+    async def pieces(
+        self,
+        *,
+        check_hashes: bool,
+        on_progress: Callable[[int, int], None],
+        rewrite: Rewrite | None = None,
+    ) -> AsyncIterator[AsyncIterator[DumpPiece]]:
+        """Yield the dump for `Store.restore`: as file references if the chunks are plain files."""
+        local = self._location.files
+        if self.is_plain and local is not None and rewrite is None:
+            async with aclosing(self._files(local, on_progress, digested=check_hashes)) as files:
+                yield files
+            return
+        dump = self.content(check_hashes=check_hashes, on_progress=on_progress)
+        rewritten = dump if rewrite is None else rewrite(dump)
+        async with aclosing(dump), aclosing(rewritten), read_ahead(rewritten) as ahead:
+            yield ahead
+
+    async def _files(
+        self, local: LocalFiles, on_progress: Callable[[int, int], None], *, digested: bool
+    ) -> AsyncGenerator[ChunkFile, None]:
+        size_bytes = 0
+        for chunk_count, entry in enumerate(self._manifest.chunks, start=1):
+            path = local.path(f"{self._folder}/{entry.name}")
+            size_bytes += entry.plain_bytes
+            on_read = partial(on_progress, size_bytes, chunk_count)
+            yield ChunkFile(self.called(entry), entry, path, digested, on_read)

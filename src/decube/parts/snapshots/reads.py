@@ -1,6 +1,6 @@
 """The operations that read whole snapshots: verify, restore in place, and download.
 
-Each loads the location and a processor, so only `READERS_MAX` run at the same time.
+Each is heavy on the location and the CPU, so only `READERS_MAX` run at the same time.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 READERS_MAX: Final = 4
-_OF_THE_SNAPSHOT: Final = (Damaged.code, NotFound.code)
+_SNAPSHOT_ERROR_CODES: Final = (Damaged.code, NotFound.code)
 
 _log = structlog.get_logger("decube.snapshots")
 
 
 class SnapshotReads:
-    """Reads snapshots for one service. Each operation reads `identity_file` again."""
+    """Verifies, restores and downloads snapshots. Each operation reloads `identity_file`."""
 
     def __init__(
         self, dependencies: SnapshotDependencies, activities: Activities, identity_file: str
@@ -66,33 +66,33 @@ class SnapshotReads:
         self._activities = activities
         self._identity_file = identity_file
         self._readers = 0
-        self._packing: Counter[str] = Counter()
+        self._downloads: Counter[str] = Counter()
 
-    def is_packing(self, snapshot_id: str) -> bool:
+    def is_downloading(self, snapshot_id: str) -> bool:
         """Return whether a snapshot is being downloaded, so that its chunks must stay."""
-        return self._packing[snapshot_id] > 0
+        return self._downloads[snapshot_id] > 0
 
     async def verify(self, manifest: Manifest) -> SnapshotVerification:
         """Check every hash, and that this server has the secret. Raises `Exhausted`."""
-        async with self._reading(manifest) as reader:
-            with self._checking(manifest) as activity:
-                verified = await verify(manifest, reader, activity.advance)
-                if verified.wrong is not None:
-                    activity.fail(verified.wrong)
+        async with self._open_reader(manifest) as reader:
+            with self._verification_activity(manifest) as activity:
+                outcome = await verify(manifest, reader, activity.advance)
+                if outcome.first_error is not None:
+                    activity.fail(outcome.first_error)
                 else:
-                    self._activities.read_whole(manifest.id)
-            if verified.wrong is not None or self._keys is None:
-                return verified.result
+                    self._activities.clear_failures(manifest.id)
+            if outcome.first_error is not None or self._keys is None:
+                return outcome.result
             try:
                 await self._keys.check(manifest.id, manifest.keyring, reader.content)
             except SecretMissing as error:
-                return msgspec.structs.replace(verified.result, secret_error=error.message)
+                return msgspec.structs.replace(outcome.result, secret_error=error.message)
             except Denied:
                 pass  # without the snapshot's own key, as `image_checked` says
-            other = self._keys.earlier_secret(manifest.keyring) or msgspec.UNSET
-            return msgspec.structs.replace(verified.result, other_secret_id=other)
+            earlier_secret_id = self._keys.earlier_secret(manifest.keyring) or msgspec.UNSET
+            return msgspec.structs.replace(outcome.result, other_secret_id=earlier_secret_id)
 
-    def _restorer(self) -> Restore:
+    def _require_restore(self) -> Restore:
         if self._restore is None:
             raise Invalid(
                 "a snapshot cannot be restored in place on the backend etcd: other programs may "
@@ -103,16 +103,16 @@ class SnapshotReads:
         return self._restore
 
     async def preview(self, manifest: Manifest, *, check_hashes: bool) -> Sequence[Consequence]:
-        """Return what a restore would do; see `Snapshots.preview`."""
-        self._restorer()
-        async with self._reading(manifest) as reader:
+        """Return the consequences that a restore would have; see `Snapshots.preview`."""
+        self._require_restore()
+        async with self._open_reader(manifest) as reader:
             dump = partial(reader.content, check_hashes=check_hashes)
             if self._keys is not None:
                 await self._keys.check(manifest.id, manifest.keyring, dump)
             if self._recovery is None:
                 return ()
             async with aclosing(dump()) as pieces:
-                return await _unless_damaged(manifest, self._recovery.preview(pieces))
+                return await _corrupt_as_damaged(manifest, self._recovery.preview(pieces))
 
     async def restore(
         self,
@@ -121,13 +121,13 @@ class SnapshotReads:
         check_hashes: bool,
         report: Callable[[Sequence[Consequence]], None],
     ) -> Revision:
-        """Put a snapshot back in place; see `Snapshots.restore`."""
-        restore = self._restorer()
-        self._activities.refuse_while("restoring")
+        """Restore a snapshot in place; see `Snapshots.restore`."""
+        restore = self._require_restore()
+        self._activities.reject_while("restoring")
         activity = self._begin(manifest, "restoring")
         try:
             with activity:
-                async with self._reading(manifest) as reader:
+                async with self._open_reader(manifest) as reader:
                     dump = partial(reader.content, check_hashes=check_hashes)
                     prepared = await self._prepare(manifest, dump)
                     if (keys := self._keys) is not None:
@@ -137,7 +137,9 @@ class SnapshotReads:
                         on_progress=activity.advance,
                         rewrite=prepared.rewrite,
                     ) as pieces:
-                        revision = await _unless_damaged(manifest, prepared.around(restore)(pieces))
+                        revision = await _corrupt_as_damaged(
+                            manifest, prepared.around(restore)(pieces)
+                        )
                     report(prepared.consequences)
         except CancelledTooLate as late:
             self._record_restore(activity, manifest, late.result, checked=check_hashes)
@@ -156,16 +158,18 @@ class SnapshotReads:
             return PreparedRestore()
         is_own = manifest.cluster_id == f"{(await self._source.status()).cluster_id:016x}"
         async with aclosing(dump()) as pieces:
-            return await _unless_damaged(manifest, self._recovery.prepare(pieces, is_own=is_own))
+            return await _corrupt_as_damaged(
+                manifest, self._recovery.prepare(pieces, is_own=is_own)
+            )
 
     def _record_restore(
         self, activity: Activity, manifest: Manifest, revision: object, *, checked: bool
     ) -> None:
         self._metrics.restored("completed")
         if checked:
-            self._activities.read_whole(manifest.id)
+            self._activities.clear_failures(manifest.id)
         else:
-            self._activities.read_unchecked(activity)
+            self._activities.drop_if_known_damaged(activity)
         _log.warning(
             "a snapshot was restored in place",
             id=manifest.id,
@@ -174,45 +178,45 @@ class SnapshotReads:
         )
 
     async def packed(self, manifest: Manifest) -> AsyncGenerator[bytes, None]:
-        """Make an archive. Raises `Exhausted` before the first piece, `Damaged`, and `NotFound`."""
+        """Stream a snapshot as a tar archive. Raises `Exhausted`, `Damaged` and `NotFound`."""
         async with (
-            self._reading(manifest) as reader,
-            self._kept(manifest.id),
+            self._open_reader(manifest) as reader,
+            self._protected_from_deletion(manifest.id),
             aclosing(pack(manifest, reader)) as archive,
         ):
             try:
                 async for piece in archive:
                     yield piece
-            except DecubeError as failed:
-                error = await self._or_gone(manifest.id, failed)
+            except DecubeError as cause:
+                error = await self._not_found_if_deleted(manifest.id, cause)
                 _log.warning("a snapshot was not packed", id=manifest.id, error=error.message)
-                # A response that has begun can only break off. The status has the reason.
-                with self._checking(manifest):
-                    raise error from failed
-            self._activities.read_whole(manifest.id)
+                # A response that has begun can only be aborted. The status has the reason.
+                with self._verification_activity(manifest):
+                    raise error from cause
+            self._activities.clear_failures(manifest.id)
 
     @contextmanager
-    def _checking(self, manifest: Manifest) -> Iterator[Activity]:
-        """Record an activity, but no failure that says nothing about the snapshot itself."""
+    def _verification_activity(self, manifest: Manifest) -> Iterator[Activity]:
+        """Track a verification. Forget its failure unless the snapshot itself is the cause."""
         activity = self._begin(manifest, "verifying")
         try:
             with activity:
                 yield activity
         finally:
-            if activity.outcome == "failed" and activity.error_code not in _OF_THE_SNAPSHOT:
+            if activity.outcome == "failed" and activity.error_code not in _SNAPSHOT_ERROR_CODES:
                 self._activities.drop(activity)
 
     @asynccontextmanager
-    async def _kept(self, snapshot_id: str) -> AsyncIterator[None]:
+    async def _protected_from_deletion(self, snapshot_id: str) -> AsyncIterator[None]:
         """Prevent this server from deleting a snapshot that is being downloaded."""
-        self._packing[snapshot_id] += 1
+        self._downloads[snapshot_id] += 1
         try:
             yield
         finally:
-            self._packing[snapshot_id] -= 1
-            self._packing += Counter()  # removes counts of 0
+            self._downloads[snapshot_id] -= 1
+            self._downloads += Counter()  # removes counts of 0
 
-    async def _or_gone(self, snapshot_id: str, error: DecubeError) -> DecubeError:
+    async def _not_found_if_deleted(self, snapshot_id: str, error: DecubeError) -> DecubeError:
         """Return `NotFound` instead of damage if another server has deleted the snapshot."""
         if isinstance(error, Damaged):
             with contextlib.suppress(DecubeError):
@@ -232,7 +236,7 @@ class SnapshotReads:
         )
 
     @asynccontextmanager
-    async def _reading(self, manifest: Manifest) -> AsyncIterator[SnapshotReader]:
+    async def _open_reader(self, manifest: Manifest) -> AsyncIterator[SnapshotReader]:
         if self._readers >= READERS_MAX:
             raise Exhausted(f"{READERS_MAX} snapshots are already being read: try again later")
         self._readers += 1
@@ -245,11 +249,11 @@ class SnapshotReads:
             self._readers -= 1
 
 
-class Verified(NamedTuple):
-    """The result, and its first error. Damage comes before a missing key."""
+class VerificationOutcome(NamedTuple):
+    """The result of a verification, and its first error: damage ranks before a missing key."""
 
     result: SnapshotVerification
-    wrong: Damaged | Denied | None
+    first_error: Damaged | Denied | None
 
 
 def damaged_manifest_result(snapshot_id: str, error: Damaged) -> SnapshotVerification:
@@ -266,27 +270,27 @@ def damaged_manifest_result(snapshot_id: str, error: Damaged) -> SnapshotVerific
 
 async def verify(
     manifest: Manifest, reader: SnapshotReader, on_progress: Callable[[int, int], None]
-) -> Verified:
+) -> VerificationOutcome:
     """Check every chunk, and then the whole dump if all chunks are valid and can be decrypted."""
     errors: list[Damaged | Denied] = []
-    whole = hashlib.sha256()
+    dump_digest = hashlib.sha256()
     checked_bytes = plain_bytes = 0
-    for number, entry in enumerate(manifest.chunks, start=1):
+    for chunk_count, entry in enumerate(manifest.chunks, start=1):
         try:
             if reader.can_decode:
                 async with aclosing(reader.plain(entry, check_hash=True)) as plain:
                     async for piece in plain:
-                        whole.update(piece)
+                        dump_digest.update(piece)
             else:
                 await reader.check_stored(entry)
         except (Damaged, Denied) as error:
             errors.append(error)
         checked_bytes += entry.stored_bytes
         plain_bytes += entry.plain_bytes
-        on_progress(plain_bytes, number)
+        on_progress(plain_bytes, chunk_count)
     # Without all chunks there is no whole dump.
     image_checked = reader.can_decode and not errors
-    if image_checked and whole.hexdigest() != manifest.checksum:
+    if image_checked and dump_digest.hexdigest() != manifest.checksum:
         errors.append(
             Damaged(
                 f"the SHA-256 of the dump of snapshot {manifest.id} differs from the manifest's"
@@ -301,11 +305,11 @@ async def verify(
         errors=[error.message for error in errors],
     )
     damage = [error for error in errors if isinstance(error, Damaged)]
-    return Verified(result, next(iter(damage or errors), None))
+    return VerificationOutcome(result, next(iter(damage or errors), None))
 
 
-async def _unless_damaged(manifest: Manifest, decoding: Awaitable[T]) -> T:
-    """Await a call that decodes a dump, which also finds damage that hashes do not."""
+async def _corrupt_as_damaged(manifest: Manifest, decoding: Awaitable[T]) -> T:
+    """Await the decoding of a dump, and report `Corrupt` as a damaged snapshot."""
     try:
         return await decoding
     except Damaged:

@@ -20,7 +20,7 @@ from decube.parts.snapshots.activity import Activities, Activity, progress_of, v
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
 from decube.parts.snapshots.reads import SnapshotReads, damaged_manifest_result
 from decube.parts.snapshots.tar_archive import packed_bytes, unpack
-from decube.parts.snapshots.types import SnapshotKind, check_draft
+from decube.parts.snapshots.types import SnapshotKind, validate_draft
 from decube.parts.snapshots.writer import SnapshotWriter
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ class SnapshotPage(NamedTuple):
 
 
 class Download(NamedTuple):
-    """A snapshot as an archive, with its length."""
+    """A snapshot as a tar stream, with its length."""
 
     id: str
     size_bytes: int
@@ -62,7 +62,7 @@ class Download(NamedTuple):
 
 
 class Snapshots:
-    """Snapshots of one store in one location."""
+    """The snapshot service of one store and one location."""
 
     def __init__(self, dependencies: SnapshotDependencies, options: SnapshotOptions) -> None:
         self.index = dependencies.index
@@ -70,7 +70,7 @@ class Snapshots:
         self._clock = dependencies.clock
         self._ids = dependencies.ids
         self._check_role = dependencies.check_role
-        self._creation = SnapshotWriter(
+        self._writer = SnapshotWriter(
             dependencies.source,
             dependencies.index,
             options.form,
@@ -78,23 +78,23 @@ class Snapshots:
             dependencies.keys,
         )
         self._activities = Activities()
-        self._whole_reads = SnapshotReads(dependencies, self._activities, options.identity_file)
+        self._reads = SnapshotReads(dependencies, self._activities, options.identity_file)
         self._tasks: set[asyncio.Task[SnapshotView]] = set()
-        self._incoming: set[str] = set()
+        self._uploading: set[str] = set()
         self._closed = False
 
     @property
     def own_ids(self) -> Collection[str]:
         """The ids of the snapshots that this server is writing."""
         creating = {activity.id for activity in self._activities.running("creating")}
-        return creating | self._incoming
+        return creating | self._uploading
 
     def begin(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
         """Start a creation. Raises `Invalid`, and `Conflict` while another one runs."""
-        check_draft(draft.name, draft.metadata)
+        validate_draft(draft.name, draft.metadata)
         if self._closed:
             raise Closed("the server is stopping")
-        self._activities.refuse_while("creating")
+        self._activities.reject_while("creating")
         now = self._clock.now()
         activity = self._activities.add(
             Activity(
@@ -109,7 +109,7 @@ class Snapshots:
         )
         task = asyncio.create_task(self._create(activity), name=f"snapshot-{activity.id}")
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_creation_done)
         return activity.view(), task
 
     async def create(self, draft: SnapshotDraft) -> SnapshotView:
@@ -131,13 +131,13 @@ class Snapshots:
             return id_or_name
         unfinished = self._activities.unfinished_creations()
         ids = {activity.id for activity in unfinished if activity.name == id_or_name}
-        ids |= {found.id for found in await self.index.all() if found.name == id_or_name}
+        ids |= {manifest.id for manifest in await self.index.all() if manifest.name == id_or_name}
         if not ids:
             raise NotFound(f"there is no snapshot with the id or name {shown(id_or_name)}")
         if len(ids) > 1:
-            named = ", ".join(sorted(ids, reverse=True))
+            listing = ", ".join(sorted(ids, reverse=True))
             raise Invalid(
-                f"{len(ids)} snapshots have the name {shown(id_or_name)}: use an id ({named})",
+                f"{len(ids)} snapshots have the name {shown(id_or_name)}: use an id ({listing})",
                 field="id",
                 reason="ambiguous_name",
             )
@@ -156,7 +156,7 @@ class Snapshots:
             return unfinished.view()
 
     async def list(self, limit: int = 0, continue_token: str = "") -> SnapshotPage:
-        """List snapshots, newest first, with those that this server is creating or failed to."""
+        """List snapshots, newest first, including this server's running and failed creations."""
         limit = limit or PAGE_LIMIT_DEFAULT
         if not 0 < limit <= PAGE_LIMIT_MAX:
             raise Invalid(f"limit {limit} is not 1 to {PAGE_LIMIT_MAX}", field="limit")
@@ -169,12 +169,12 @@ class Snapshots:
         page = await self.index.page(limit, continue_token)
         views = {manifest.id: view_of(manifest) for manifest in page.manifests}
         for activity in unfinished:
-            before = not continue_token or activity.id <= continue_token
-            if before and activity.id > page.next_id:
+            is_on_page = not continue_token or activity.id <= continue_token
+            if is_on_page and activity.id > page.next_id:
                 views.setdefault(activity.id, activity.view())
         ids = sorted(views, reverse=True)
-        following = ids[limit] if len(ids) > limit else page.next_id
-        return SnapshotPage([views[name] for name in ids[:limit]], following, page.unreadable)
+        next_token = ids[limit] if len(ids) > limit else page.next_id
+        return SnapshotPage([views[name] for name in ids[:limit]], next_token, page.unreadable)
 
     async def progress(self, snapshot_id: str) -> SnapshotProgress:
         """Return the progress of a snapshot's activity. Raises `NotFound`."""
@@ -193,7 +193,7 @@ class Snapshots:
         activity = self._activities.newest(snapshot_id)
         if activity is not None and activity.outcome == "running":
             raise Conflict(f"snapshot {snapshot_id} is in use ({activity.phase}): try again later")
-        if self._whole_reads.is_packing(snapshot_id):
+        if self._reads.is_downloading(snapshot_id):
             raise Conflict(f"snapshot {snapshot_id} is in use (downloading): try again later")
         forgotten = self._activities.forget(snapshot_id)
         existed = await self.index.delete(snapshot_id) or forgotten
@@ -208,15 +208,15 @@ class Snapshots:
             manifest = await self.index.get(snapshot_id)
         except Damaged as error:
             return damaged_manifest_result(snapshot_id, error)
-        return await self._whole_reads.verify(manifest)
+        return await self._reads.verify(manifest)
 
     async def preview(
         self, snapshot_id: str, *, skip_hash_check: bool = False
     ) -> Sequence[Consequence]:
-        """Return what a restore would mean for runs and credentials. Raises like `restore`."""
+        """Return the consequences of a restore for runs and credentials. Raises like `restore`."""
         self._check_role()
         manifest = await self.index.get(await self.find(snapshot_id))
-        return await self._whole_reads.preview(manifest, check_hashes=not skip_hash_check)
+        return await self._reads.preview(manifest, check_hashes=not skip_hash_check)
 
     async def restore(
         self,
@@ -234,19 +234,17 @@ class Snapshots:
         # First: a standby has another location, where the primary's snapshot does not exist.
         self._check_role()
         manifest = await self.index.get(await self.find(snapshot_id))
-        return await self._whole_reads.restore(
-            manifest, check_hashes=not skip_hash_check, report=report
-        )
+        return await self._reads.restore(manifest, check_hashes=not skip_hash_check, report=report)
 
     async def download(self, snapshot_id: str) -> Download:
-        """Make an archive of a snapshot. Raises `NotFound` and `Exhausted`."""
+        """Return a snapshot as a tar stream. Raises `NotFound` and `Exhausted`."""
         manifest = await self.index.get(await self.find(snapshot_id))
-        return Download(manifest.id, packed_bytes(manifest), self._whole_reads.packed(manifest))
+        return Download(manifest.id, packed_bytes(manifest), self._reads.packed(manifest))
 
     async def upload(self, snapshot_id: str, archive: AsyncIterator[bytes]) -> SnapshotView:
         """Store the snapshot of an archive; see `archive.unpack` for its errors."""
         SNAPSHOT_FORMAT.check_id(snapshot_id)
-        return view_of(await unpack(snapshot_id, archive, self.index, self._incoming))
+        return view_of(await unpack(snapshot_id, archive, self.index, self._uploading))
 
     async def close(self) -> None:
         """End the running creation. Can be called again."""
@@ -259,7 +257,7 @@ class Snapshots:
     async def _create(self, activity: Activity) -> SnapshotView:
         try:
             with activity:
-                manifest = await self._creation.run(activity)
+                manifest = await self._writer.run(activity)
         except BaseException:
             self.metrics.failed()
             _log.warning(
@@ -278,7 +276,7 @@ class Snapshots:
         )
         return view_of(manifest)
 
-    def _ended(self, task: asyncio.Task[SnapshotView]) -> None:
+    def _on_creation_done(self, task: asyncio.Task[SnapshotView]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
             # `_create` has logged the error; a task must not end with one that is never read.

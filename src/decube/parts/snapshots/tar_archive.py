@@ -40,7 +40,7 @@ def packed_bytes(manifest: Manifest) -> int:
 
 
 async def pack(manifest: Manifest, reader: SnapshotReader) -> AsyncGenerator[bytes, None]:
-    """Make the archive. Raises `Damaged` at a chunk that differs from the manifest."""
+    """Yield the tar archive of a snapshot. Raises `Damaged` at a chunk with a wrong hash."""
     content = SNAPSHOT_FORMAT.encode(manifest)
     yield _header(f"{manifest.id}/{MANIFEST_NAME}", len(content))
     yield content + bytes(_padding(len(content)))
@@ -69,7 +69,7 @@ async def unpack(
     of that snapshot, `Damaged`, `AlreadyExists`, and `Conflict` if the id is in `incoming`. After
     an error, the stored chunks are removed.
     """
-    source = _Source(archive)
+    source = _TarReader(archive)
     manifest = await _manifest(source)
     if manifest.id != snapshot_id:
         raise Invalid(f"this is the archive of {manifest.id}, not of {snapshot_id}", field="id")
@@ -87,7 +87,7 @@ async def unpack(
         incoming.discard(manifest.id)
 
 
-async def _store(source: _Source, manifest: Manifest, index: SnapshotIndex) -> Manifest:
+async def _store(source: _TarReader, manifest: Manifest, index: SnapshotIndex) -> Manifest:
     try:
         for entry in manifest.chunks:
             await _store_chunk(source, manifest.id, entry, index)
@@ -106,7 +106,7 @@ async def _store(source: _Source, manifest: Manifest, index: SnapshotIndex) -> M
     return manifest
 
 
-async def _manifest(source: _Source) -> Manifest:
+async def _manifest(source: _TarReader) -> Manifest:
     name, size = await source.header()
     snapshot_id, _, file = name.partition("/")
     if file != MANIFEST_NAME or size > MANIFEST_BYTES_MAX:
@@ -116,14 +116,14 @@ async def _manifest(source: _Source) -> Manifest:
 
 
 async def _store_chunk(
-    source: _Source, snapshot_id: str, entry: ChunkEntry, index: SnapshotIndex
+    source: _TarReader, snapshot_id: str, entry: ChunkEntry, index: SnapshotIndex
 ) -> None:
-    wanted = (f"{snapshot_id}/{entry.name}", entry.stored_bytes)
-    if await source.header() != wanted:
+    expected = (f"{snapshot_id}/{entry.name}", entry.stored_bytes)
+    if await source.header() != expected:
         raise Damaged(f"the archive of snapshot {snapshot_id} is damaged: {entry.name} is missing")
     digest = hashlib.sha256()
 
-    async def checked() -> AsyncIterator[bytes]:
+    async def verified_content() -> AsyncIterator[bytes]:
         async for piece in source.content(entry.stored_bytes):
             digest.update(piece)
             yield piece
@@ -134,15 +134,15 @@ async def _store_chunk(
                 "differs from the manifest's"
             )
 
-    await index.location.write(f"{index.folder(snapshot_id)}/{entry.name}", checked())
+    await index.location.write(f"{index.folder(snapshot_id)}/{entry.name}", verified_content())
 
 
-class _Source:
+class _TarReader:
     """Reads the members of an archive while it arrives."""
 
     def __init__(self, archive: AsyncIterator[bytes]) -> None:
         self._archive = archive
-        self._waiting = b""
+        self._buffer = b""
 
     async def header(self) -> tuple[str, int]:
         """Read a member's name and size."""
@@ -165,11 +165,11 @@ class _Source:
 
     async def _take(self, size: int) -> AsyncIterator[bytes]:
         while size:
-            if not self._waiting:
-                self._waiting = await anext(self._archive, b"")
-                if not self._waiting:
+            if not self._buffer:
+                self._buffer = await anext(self._archive, b"")
+                if not self._buffer:
                     raise Invalid("the snapshot archive ends too early")
-            piece, self._waiting = self._waiting[:size], self._waiting[size:]
+            piece, self._buffer = self._buffer[:size], self._buffer[size:]
             size -= len(piece)
             yield piece
 

@@ -1,4 +1,4 @@
-"""Snapshots in the flat shape of the REST and gRPC APIs, and the rules for new ones."""
+"""Snapshots as the REST and gRPC APIs show them, and the validation of new ones."""
 
 from __future__ import annotations
 
@@ -85,8 +85,8 @@ class SnapshotVerification(msgspec.Struct, frozen=True, kw_only=True):
     other_secret_id: str | msgspec.UnsetType = msgspec.UNSET
 
 
-def check_draft(name: str, metadata: dict[str, str]) -> None:
-    """Raise `Invalid` for a name or metadata that are not allowed."""
+def validate_draft(name: str, metadata: dict[str, str]) -> None:
+    """Validate the name and metadata of a new snapshot. Raises `Invalid`."""
     if len(name) > NAME_LENGTH_MAX:
         raise Invalid(
             f"name has {len(name)} characters, at most {NAME_LENGTH_MAX} are allowed", field="name"

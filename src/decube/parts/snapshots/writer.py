@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotWriter:
-    """The store, the location and the form of the snapshots to create."""
+    """Writes snapshots of a store to a location, with one compression and encryption."""
 
     source: DumpSource
     index: SnapshotIndex
@@ -86,8 +86,12 @@ async def write_files(
     chunk_bytes: int,
     on_progress: Callable[[int, int], None],
 ) -> Written:
-    """Write a dump's chunks below `folder`; see `write_chunks`."""
-    writer = _Writer(files, dump, chunk_bytes, on_progress)
+    """Write a dump's chunks as plain local files below `folder`; see `write_chunks`.
+
+    The engine creates, hashes and writes them in its own threads, so no data passes through Python.
+    The next chunk is filled while the previous one is synced.
+    """
+    writer = _ChunkFileWriter(files, dump, chunk_bytes, on_progress)
     try:
         async with asyncio.TaskGroup() as tasks:
             await writer.run(folder, tasks)
@@ -96,7 +100,7 @@ async def write_files(
     return Written(writer.size_bytes, await dump.sha256(), tuple(writer.chunks))
 
 
-class _Writer:
+class _ChunkFileWriter:
     def __init__(
         self,
         files: LocalFiles,

@@ -3,7 +3,7 @@
 Its own modules are in `pages/`. The build adds the libraries of other projects to `libraries/`
 (`tools/web_libraries.py`), which the modules find next to their own directories.
 
-The address of a file contains the version of all of them, so that browsers keep it and a page never
+The URL of a file contains a hash of all files, so that browsers can cache it and a page never
 mixes two versions.
 """
 
@@ -44,7 +44,7 @@ def is_complete() -> bool:
 
 
 @functools.cache
-def _known() -> dict[str, Path]:
+def _file_paths() -> dict[str, Path]:
     own = {path.relative_to(PAGES).as_posix(): path for path in PAGES.rglob("*.*")}
     libraries = {f"libraries/{path.name}": path for path in LIBRARIES.glob("*.*")}
     return {name: path for name, path in (own | libraries).items() if path.suffix in _MEDIA_TYPES}
@@ -52,51 +52,51 @@ def _known() -> dict[str, Path]:
 
 @functools.cache
 def frame() -> Template:
-    """Return the navigation for the page of a server."""
+    """Return the HTML template of the navigation."""
     return Template((PAGES / "frame.html").read_text(encoding="utf-8"))
 
 
 @functools.cache
 def style() -> str:
-    """Return the style sheet, which the page of a server contains, so that it appears at once."""
+    """Return the style sheet, which is inlined so that the page renders at once."""
     return (PAGES / "style.css").read_text(encoding="utf-8")
 
 
 @functools.cache
 def start_modules() -> tuple[str, ...]:
-    """Return all modules that the start of the page needs, so that a browser need not search."""
-    known = _known()
-    found = [START]
-    for name in found:
-        for target in _IMPORT.findall(known[name].read_text(encoding="utf-8")):
+    """Return the transitive imports of `start.js`, for `modulepreload` links."""
+    paths = _file_paths()
+    modules = [START]
+    for name in modules:
+        for target in _IMPORT.findall(paths[name].read_text(encoding="utf-8")):
             module = normpath(f"{dirname(name)}/{target}").lstrip("/")
-            if module in known and module not in found:
-                found.append(module)
-    return tuple(found)
+            if module in paths and module not in modules:
+                modules.append(module)
+    return tuple(modules)
 
 
 @functools.cache
 def version() -> str:
-    """Return the version of all files at the first call."""
-    etags = b"".join(_current(path).etag for path in _known().values())
+    """Return a hash of all files, computed at the first call."""
+    etags = b"".join(_load(path).etag for path in _file_paths().values())
     return f"v{zlib.crc32(etags):08x}"
 
 
 def page_file(name: str) -> tuple[PageFile, bool] | None:
-    """Return a file by its path below `/web`, and whether it can never change; None without it."""
+    """Return a file by its path below `/web`, and whether its URL is immutable; or None."""
     first, _, rest = name.partition("/")
     has_version = _VERSION.fullmatch(first) is not None
-    path = _known().get(rest if has_version else name)
-    return None if path is None else (_current(path), has_version and first == version())
+    path = _file_paths().get(rest if has_version else name)
+    return None if path is None else (_load(path), has_version and first == version())
 
 
 @functools.lru_cache(maxsize=256)
 def compressed(file: PageFile) -> bytes:
-    """Return the content compressed: at the first request, because few visitors open them all."""
+    """Return a file compressed with gzip. Computed at the first request, then cached."""
     return gzip.compress(file.content, mtime=0)
 
 
-def _current(path: Path) -> PageFile:
+def _load(path: Path) -> PageFile:
     return _read(path, path.stat().st_mtime_ns)
 
 

@@ -1,4 +1,4 @@
-"""What a page learns without asking: the state of the server, and which lists changed."""
+"""Pushes updates to the web page: the server's state, and which lists have changed."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 RESOURCES: Final = ("executors", "jobs", "leases", "runs", "schedules")
 """The lists in the store. Pods and Kubernetes' objects have watches of their own."""
 SNAPSHOTS: Final = "snapshots"
-_STATUS_S: Final = 1.0
-_SILENCE_S_MAX: Final = 15.0
-_TOGETHER_S: Final = 0.05
-_AGAIN_S: Final = 1.0
-_REQUESTS: Final = "decube_http_requests_total"
-_OF_SNAPSHOTS: Final = (
+_POLL_INTERVAL_S: Final = 1.0
+_HEARTBEAT_S: Final = 15.0
+_DEBOUNCE_S: Final = 0.05
+_RETRY_INTERVAL_S: Final = 1.0
+_REQUESTS_METRIC: Final = "decube_http_requests_total"
+_SNAPSHOT_METRICS: Final = (
     "decube_snapshots_total",
     "decube_snapshots_size_bytes",
     "decube_snapshot_deletions_total",
@@ -40,7 +40,7 @@ _OF_SNAPSHOTS: Final = (
 
 
 class ServerState(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of the server. `store` has the figures of an embedded store, by name.
+    """The state of the server. `store` has the statistics of an embedded store, by name.
 
     `problem` says why the server is unhealthy. `requests` counts those of the REST API.
     """
@@ -54,7 +54,7 @@ class ServerState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StateLine(msgspec.Struct, frozen=True, kw_only=True):
-    """A line of the stream: the state changed, or was sent long ago."""
+    """A line of the stream with the server's state: after a change, or as a heartbeat."""
 
     type: Literal["STATE"] = "STATE"
     time: str
@@ -72,13 +72,13 @@ Line = StateLine | ChangedLine
 
 
 class LiveUpdates:
-    """Makes the streams. `statistics` is None without an embedded store.
+    """Produces the lines of `/api/v1/live`. `statistics` is None without an embedded store.
 
-    `others` yield when lists changed that are not in the store, by their names. `looks` are for
-    those that report no changes: each returns a value that differs after one.
+    For lists outside the store, by name: a generator in `external_changes` yields after each
+    change, and a function in `polled_values` returns a value that differs after a change.
     """
 
-    def __init__(  # noqa: PLR0913 - what a server knows about itself
+    def __init__(  # noqa: PLR0913 - its data sources
         self,
         store: Store,
         node: NodeInfoSource,
@@ -87,8 +87,8 @@ class LiveUpdates:
         *,
         statistics: Callable[[], Mapping[str, int]] | None = None,
         quota_bytes: int = 0,
-        others: Mapping[str, Callable[[], AsyncGenerator[None]]] | None = None,
-        looks: Mapping[str, Callable[[], object]] | None = None,
+        external_changes: Mapping[str, Callable[[], AsyncGenerator[None]]] | None = None,
+        polled_values: Mapping[str, Callable[[], object]] | None = None,
     ) -> None:
         self._store = store
         self._node = node
@@ -96,52 +96,60 @@ class LiveUpdates:
         self._clock = clock
         self._statistics = statistics
         self._quota_bytes = quota_bytes
-        self._others = others or {}
-        self._looks = {SNAPSHOTS: lambda: [*map(self._sum, _OF_SNAPSHOTS)], **(looks or {})}
+        self._external_changes = external_changes or {}
+        self._polled_values = {
+            SNAPSHOTS: lambda: [*map(self._sum, _SNAPSHOT_METRICS)],
+            **(polled_values or {}),
+        }
 
     def state(self) -> ServerState:
         """Return the current state."""
         node = self._node.node_info()
         problem = self._node.stopped() or node.conflict
-        figures: Mapping[str, int] = {}
+        statistics: Mapping[str, int] = {}
         if self._statistics is not None:
             try:
-                figures = self._statistics()
+                statistics = self._statistics()
             except DecubeError as error:
                 problem = problem or error.message
         return ServerState(
             node=node,
             problem=problem,
             alarm=self._node.alarm(),
-            store={name: value for name, value in figures.items() if not name.endswith("_id")},
+            store={name: value for name, value in statistics.items() if not name.endswith("_id")},
             quota_bytes=self._quota_bytes,
-            requests=self._sum(_REQUESTS),
+            requests=self._sum(_REQUESTS_METRIC),
         )
 
     async def lines(self) -> AsyncGenerator[Line]:
         """Yield the lines of a stream, until it is closed."""
-        changed: set[str] = {*RESOURCES, *self._others}
-        seen: dict[str, object] = {}
+        changed: set[str] = {*RESOURCES, *self._external_changes}
+        values: dict[str, object] = {}
         wake = asyncio.Event()
         wake.set()
         watching = [
             asyncio.create_task(self._watch(resource, changed, wake), name=f"live-{resource}")
             for resource in RESOURCES
         ] + [
-            asyncio.create_task(self._note(name, changes, changed, wake), name=f"live-{name}")
-            for name, changes in self._others.items()
+            asyncio.create_task(
+                self._watch_external(name, changes, changed, wake), name=f"live-{name}"
+            )
+            for name, changes in self._external_changes.items()
         ]
         sent, sent_s = None, 0.0
         try:
             while True:
-                before, seen = seen, {name: look() for name, look in self._looks.items()}
-                changed.update(name for name in seen if seen[name] != before.get(name))
+                old_values, values = (
+                    values,
+                    {name: poll() for name, poll in self._polled_values.items()},
+                )
+                changed.update(name for name in values if values[name] != old_values.get(name))
                 if changed:
                     names = sorted(changed)
                     changed.clear()
                     yield ChangedLine(resources=names)
                 state, now_s = self.state(), self._clock.monotonic_s()
-                if state != sent or now_s - sent_s >= _SILENCE_S_MAX:
+                if state != sent or now_s - sent_s >= _HEARTBEAT_S:
                     yield StateLine(time=rfc3339(self._clock.now()), state=state)
                     sent, sent_s = state, now_s
                 await self._wait(wake)
@@ -151,22 +159,22 @@ class LiveUpdates:
             await asyncio.gather(*watching, return_exceptions=True)
 
     async def _wait(self, wake: asyncio.Event) -> None:
-        """Wait for a change, which more changes can join, or for the next look at the state."""
+        """Wait for a change and debounce it, or for the next poll of the state."""
         try:
-            async with asyncio.timeout(_STATUS_S):
+            async with asyncio.timeout(_POLL_INTERVAL_S):
                 await wake.wait()
-                await self._clock.sleep(_TOGETHER_S)
+                await self._clock.sleep(_DEBOUNCE_S)
         except TimeoutError:
             pass
         wake.clear()
 
     async def _watch(self, resource: str, changed: set[str], wake: asyncio.Event) -> None:
-        """Note the changes of a list."""
+        """Watch the keys of a resource, and mark its list as changed."""
         request = WatchRequest(range=KeyRange.prefix(f"{ROOT}{resource}/".encode()))
         while True:
             try:
                 async with self._store.watch(request) as batches:
-                    # What changed before the watch was accepted is not reported by it.
+                    # The watch does not report changes from before it started.
                     changed.add(resource)
                     wake.set()
                     async for batch in batches:
@@ -174,21 +182,21 @@ class LiveUpdates:
                             changed.add(resource)
                             wake.set()
             except DecubeError:
-                await self._clock.sleep(_AGAIN_S)
+                await self._clock.sleep(_RETRY_INTERVAL_S)
 
-    async def _note(
+    async def _watch_external(
         self,
         name: str,
         changes: Callable[[], AsyncGenerator[None]],
         changed: set[str],
         wake: asyncio.Event,
     ) -> None:
-        """Note the changes of a list that is not in the store."""
-        async with aclosing(changes()) as found:
-            async for _ in found:
+        """Mark a list outside the store as changed whenever its generator yields."""
+        async with aclosing(changes()) as notifications:
+            async for _ in notifications:
                 changed.add(name)
                 wake.set()
 
     def _sum(self, metric: str) -> int:
-        found = self._metrics.restricted_registry([metric]).collect()
-        return int(sum(sample.value for family in found for sample in family.samples))
+        families = self._metrics.restricted_registry([metric]).collect()
+        return int(sum(sample.value for family in families for sample in family.samples))

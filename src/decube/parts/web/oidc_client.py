@@ -1,8 +1,8 @@
-"""Asks one identity provider for tokens (OpenID Connect Core 1.0, RFC 6749, RFC 7636).
+"""An OpenID Connect client of one identity provider (OIDC Core 1.0, RFC 6749, RFC 7636).
 
-The server asks, not the page: providers want the client's secret or refuse requests of browsers,
-and the page may connect only to its own server. Requests go only to hosts that the configuration
-names, over HTTPS, and follow no redirects.
+The server sends the requests, not the page: providers require the client secret or reject requests
+from browsers, and the page may connect only to its own server. Requests go only to configured
+hosts, over HTTPS, and follow no redirects.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
 REQUEST_S_MAX: Final = 10.0
-FRESH_S: Final = 300.0
+DISCOVERY_TTL_S: Final = 300.0
 REQUESTS_MAX: Final = 16
 _BYTES_MAX: Final = 1 << 20
-_REFUSALS: Final = (400, 401, 403)
+_OAUTH_ERROR_STATUSES: Final = (400, 401, 403)
 _TEXT_LENGTH_MAX: Final = 300
 _BASIC, _POST = "client_secret_basic", "client_secret_post"
 
 
 class Endpoints(msgspec.Struct, frozen=True):
-    """What is used of a discovery document."""
+    """The fields of an OIDC discovery document that are used."""
 
     issuer: str
     authorization_endpoint: str
@@ -53,28 +53,28 @@ class Endpoints(msgspec.Struct, frozen=True):
 
 
 class Tokens(msgspec.Struct, frozen=True):
-    """A response of the token endpoint. A renewal can leave out both."""
+    """A response of the token endpoint. After a refresh, both tokens are optional."""
 
     id_token: str = ""
     refresh_token: str = ""
 
 
-class _Refusal(msgspec.Struct, frozen=True):
+class _OAuthError(msgspec.Struct, frozen=True):
     error: str = ""
     error_description: str = ""
 
 
 class OidcClient:
-    """The endpoints of an issuer for one client."""
+    """Calls the discovery and token endpoints of one issuer."""
 
     def __init__(self, issuer: Issuer, client: WebClient, clock: Clock) -> None:
         self.issuer = issuer
         self.client = client
         self._clock = clock
         self._endpoints: Endpoints | None = None
-        self._read_s = 0.0
-        self._reading = asyncio.Lock()
-        self._asking = asyncio.Semaphore(REQUESTS_MAX)
+        self._discovered_s = 0.0
+        self._discovery_lock = asyncio.Lock()
+        self._request_slots = asyncio.Semaphore(REQUESTS_MAX)
 
     @property
     def name(self) -> str:
@@ -82,16 +82,16 @@ class OidcClient:
         return urlsplit(self.issuer.url).netloc
 
     async def endpoints(self) -> Endpoints:
-        """Return the endpoints, from a document that is read at times. Raises `Unavailable`."""
-        async with self._reading:
+        """Return the endpoints from the cached discovery document. Raises `Unavailable`."""
+        async with self._discovery_lock:
             now_s = self._clock.monotonic_s()
-            if self._endpoints is None or now_s - self._read_s > FRESH_S:
-                self._endpoints = await self._read_endpoints()
-                self._read_s = now_s
+            if self._endpoints is None or now_s - self._discovered_s > DISCOVERY_TTL_S:
+                self._endpoints = await self._discover()
+                self._discovered_s = now_s
             return self._endpoints
 
     async def tokens(self, **fields: str) -> Tokens:
-        """Ask for tokens. Raises `Unauthenticated` with the provider's reason, or `Unavailable`."""
+        """Request tokens. Raises `Unauthenticated` with the provider's reason, or `Unavailable`."""
         endpoints = await self.endpoints()
         headers = {"Accept": "application/json"}
         fields["client_id"] = self.client.client_id
@@ -103,7 +103,7 @@ class OidcClient:
             else:
                 fields["client_secret"] = secret
         url = self.client.token_url or endpoints.token_endpoint
-        body = await self._ask(url, headers, urlencode(fields).encode())
+        body = await self._fetch(url, headers, urlencode(fields).encode())
         try:
             return msgspec.json.decode(body, type=Tokens)
         except msgspec.DecodeError as error:
@@ -123,33 +123,36 @@ class OidcClient:
                 hint="an administrator corrects clientSecretFile",
             ) from error
 
-    async def _read_endpoints(self) -> Endpoints:
-        place = discovery_address(self.issuer)
+    async def _discover(self) -> Endpoints:
+        url = discovery_address(self.issuer)
         try:
-            found = msgspec.json.decode(
-                await self._ask(place, {"Accept": "application/json"}), type=Endpoints
+            endpoints = msgspec.json.decode(
+                await self._fetch(url, {"Accept": "application/json"}), type=Endpoints
             )
         except msgspec.DecodeError as error:
-            raise Unavailable(f"{place} is not a discovery document: {error}") from error
-        if found.issuer != self.issuer.url:
-            raise Unavailable(f"{place} is of another issuer than {self.issuer.url}")
-        if urlsplit(found.authorization_endpoint).scheme != "https":
-            raise Unavailable(f"{place} names a page for the sign-in without https://")
-        if not self.client.token_url and not is_on_own_host(self.issuer, found.token_endpoint):
+            raise Unavailable(f"{url} is not a discovery document: {error}") from error
+        if endpoints.issuer != self.issuer.url:
+            raise Unavailable(f"{url} is of another issuer than {self.issuer.url}")
+        if urlsplit(endpoints.authorization_endpoint).scheme != "https":
+            raise Unavailable(f"{url} names a page for the sign-in without https://")
+        if not self.client.token_url and not is_on_own_host(self.issuer, endpoints.token_endpoint):
             raise Unavailable(
-                f"{place} names tokens on another host",
-                hint=f"if {found.token_endpoint!a} is right, an administrator sets it as tokenURL",
+                f"{url} names tokens on another host",
+                hint=f"if {endpoints.token_endpoint!a} is right, an administrator sets it as "
+                "tokenURL",
             )
-        return found
+        return endpoints
 
-    async def _ask(self, url: str, headers: Mapping[str, str], form: bytes | None = None) -> bytes:
-        """Make a request in a thread of its own."""
-        async with self._asking:
+    async def _fetch(
+        self, url: str, headers: Mapping[str, str], form: bytes | None = None
+    ) -> bytes:
+        """Send a request from a worker thread, with a timeout."""
+        async with self._request_slots:
             try:
                 async with asyncio.timeout(2 * REQUEST_S_MAX):
                     return await in_network_thread(lambda: self._request(url, headers, form))
             except TimeoutError as error:
-                raise self._silent("it takes too long") from error
+                raise self._unreachable("it takes too long") from error
 
     def _request(self, url: str, headers: Mapping[str, str], form: bytes | None) -> bytes:
         tls = tls_context_for(self.issuer)
@@ -159,24 +162,24 @@ class OidcClient:
             ) as response:
                 if is_success(response.status):
                     return response.read(_BYTES_MAX)
-                if form is not None and response.status in _REFUSALS:
-                    raise self._refused(response.read(_BYTES_MAX))
-                raise self._silent(f"it answers {response.status}")
+                if form is not None and response.status in _OAUTH_ERROR_STATUSES:
+                    raise self._rejected(response.read(_BYTES_MAX))
+                raise self._unreachable(f"it answers {response.status}")
         except (ssl.SSLError, ValueError) as error:
-            raise self._silent(str(error)) from error
+            raise self._unreachable(str(error)) from error
         except OSError as error:
-            raise self._silent(system_reason(error)) from error
+            raise self._unreachable(system_reason(error)) from error
 
-    def _silent(self, reason: str) -> Unavailable:
+    def _unreachable(self, reason: str) -> Unavailable:
         return Unavailable(
             f"the server cannot reach {self.name}: {reason}",
             hint="a code of `decube login --web` signs you in without it",
         )
 
-    def _refused(self, body: bytes) -> Unauthenticated:
+    def _rejected(self, body: bytes) -> Unauthenticated:
         try:
-            found = msgspec.json.decode(body, type=_Refusal)
+            error = msgspec.json.decode(body, type=_OAuthError)
         except msgspec.DecodeError:
-            found = _Refusal()
-        reason = (found.error_description or found.error or "without a reason")[:_TEXT_LENGTH_MAX]
+            error = _OAuthError()
+        reason = (error.error_description or error.error or "without a reason")[:_TEXT_LENGTH_MAX]
         return Unauthenticated(f"{self.name} refused the sign-in: {reason}", hint="sign in again")

@@ -1,4 +1,4 @@
-"""What the page and the server exchange for a sign-in at an identity provider."""
+"""Bodies of the web page's sign-in: with a one-time code, or at an identity provider."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 
 
 class IdentityProvider(msgspec.Struct, frozen=True, kw_only=True):
-    """Where users can sign in. `name` is its host."""
+    """An OIDC provider at which users can sign in. `name` is its host."""
 
     issuer: str
     name: str
@@ -19,14 +19,14 @@ class ProviderList(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SignInStart(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A wish to sign in. `page` is the address of the page, to which the provider returns."""
+    """The request to start a sign-in. `page` is the redirect URI: the URL of the web page."""
 
     issuer: str
     page: str
 
 
 class SignInStarted(msgspec.Struct, frozen=True, kw_only=True):
-    """The provider's address for this sign-in, and what only the tab of the page keeps."""
+    """The authorization URL, and the secrets that the browser tab keeps until it returns."""
 
     address: str
     state: str
@@ -35,7 +35,7 @@ class SignInStarted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SignInReturn(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The provider's code, with what the tab kept."""
+    """The authorization code from the provider, with the secrets that the tab kept."""
 
     issuer: str
     page: str
@@ -45,7 +45,7 @@ class SignInReturn(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class WebCode(msgspec.Struct, frozen=True, kw_only=True):
-    """A code to type into the page."""
+    """A one-time sign-in code to type into the page."""
 
     code: str
     expires_in_seconds: int

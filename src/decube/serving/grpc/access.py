@@ -1,4 +1,4 @@
-"""Access control of the gRPC API: who calls, whether that is allowed, and the audit entry."""
+"""Authentication, authorization and audit logging of gRPC calls."""
 
 from __future__ import annotations
 
@@ -36,78 +36,80 @@ _IDS: Final = RandomIds()
 
 
 class GrpcAccess:
-    """The guard, for calls."""
+    """Applies access control to gRPC calls."""
 
     def __init__(self, guard: Guard, mode: GuardedMode | None = None) -> None:
         self._guard = guard
         self._mode = mode
 
-    def needs_nothing(self, declared: GrpcCall) -> bool:
-        """Return whether a call can run without `admit`."""
+    def can_skip_checks(self, call: GrpcCall) -> bool:
+        """Return whether a call needs neither authorization nor an audit entry."""
         if self._guard.is_on or self._guard.audit is not None:
             return False
-        return not declared.gets_caller and self._mode_of(declared) is None
+        return not call.gets_caller and self._mode_of(call) is None
 
-    def _mode_of(self, declared: GrpcCall) -> GuardedMode | None:
-        """Return what decides about a call while access control is off; None for an open one."""
-        return None if is_open(declared.permission) else self._mode
+    def _mode_of(self, call: GrpcCall) -> GuardedMode | None:
+        """Return the guarded mode that applies while access control is off; None if unguarded."""
+        return None if is_open(call.permission) else self._mode
 
     @asynccontextmanager
-    async def admit(
-        self, declared: GrpcCall, request: Message, context: ServicerContext[Any, Any]
-    ) -> AsyncIterator[Admitted]:
-        """Serve a call in this context if its caller may do that; then write the audit entry.
+    async def authorize(
+        self, call: GrpcCall, request: Message, context: ServicerContext[Any, Any]
+    ) -> AsyncIterator[AuthorizedCall]:
+        """Authenticate and authorize a call, run the block, and write the audit entry.
 
         Raises `Denied` and `Unauthenticated`.
         """
-        mode = self._mode_of(declared)
-        admitted = Admitted(self._guard, mode, declared, request, context)
-        caller = admitted.caller
+        mode = self._mode_of(call)
+        authorized = AuthorizedCall(self._guard, mode, call, request, context)
+        caller = authorized.caller
         try:
-            if declared.token and not caller.authorization:
-                caller.authorization = await _authorization_in(request, declared, caller.address)
-            # A token counts before the certificate, which takes longer to find.
+            if call.token and not caller.authorization:
+                caller.authorization = await _authorization_from_request(
+                    request, call, caller.address
+                )
+            # A token takes precedence over the certificate, which is slower to extract.
             if (self._guard.is_on or mode is not None) and not caller.authorization:
-                admitted.certificate = _certificate(context)
-            await admitted.check()
-            admitted.is_allowed = True
-            yield admitted
+                authorized.certificate = _certificate(context)
+            await authorized.check()
+            authorized.is_allowed = True
+            yield authorized
         except DecubeError as error:
-            admitted.status, admitted.reason = mapping_of(error).http_status, error.message
-            # The call itself refuses what only its request shows.
+            authorized.status, authorized.reason = mapping_of(error).http_status, error.message
+            # A handler can deny a call because of fields in its request.
             if isinstance(error, Denied | Unauthenticated):
-                admitted.is_allowed = False
+                authorized.is_allowed = False
             raise
         except asyncio.CancelledError:
             # The client of a stream ends it when it has seen enough.
-            admitted.status = _OK if admitted.is_stream else _INTERNAL
+            authorized.status = _OK if authorized.is_stream else _INTERNAL
             raise
         except BaseException:
-            admitted.status = _INTERNAL
+            authorized.status = _INTERNAL
             raise
         finally:
-            admitted.record()
+            authorized.record()
 
 
-class Admitted:
-    """A call that is served, and what its audit entry says. `status` is the HTTP status."""
+class AuthorizedCall:
+    """A call in progress, with the fields of its audit entry. `status` is an HTTP status."""
 
     def __init__(
         self,
         guard: Guard,
         mode: GuardedMode | None,
-        declared: GrpcCall,
+        call: GrpcCall,
         request: Message,
         context: ServicerContext[Any, Any],
     ) -> None:
         self._guard = guard
         self._mode = mode
-        self._is_public = declared.permission == PUBLIC
-        self._wanted = _attributes_of(declared, request)
+        self._is_public = call.permission == PUBLIC
+        self._attributes = _attributes_of(call, request)
         self._request = request
         self._context = context
         self._request_id = _IDS.request_id()
-        self._began_s = _CLOCK.monotonic_s()
+        self._started_s = _CLOCK.monotonic_s()
         self.caller = Caller(_metadata(context, "authorization"), _address(context), self.check)
         self.certificate: bytes | None = None
         self.is_allowed = self.is_stream = False
@@ -115,7 +117,7 @@ class Admitted:
         self.response: Message | None = None
 
     async def check(self) -> None:
-        """Check token and permission, also again while a stream runs."""
+        """Authenticate and authorize the caller. Called again while a stream runs."""
         # A public call can have a secret of its own in the metadata.
         if self._is_public:
             return
@@ -124,36 +126,36 @@ class Admitted:
         if self._guard.is_on:
             user = self._guard.authenticate(presented)
             caller.user = user if isinstance(user, User) else await user
-            self._guard.check(caller.user, self._wanted)
+            self._guard.check(caller.user, self._attributes)
         elif self._mode is not None:
-            caller.user = await self._mode.admit(presented, self._wanted)
-            self._mode.check(caller.user, self._wanted)
+            caller.user = await self._mode.admit(presented, self._attributes)
+            self._mode.check(caller.user, self._attributes)
 
     def permit(self) -> Permit:
-        """Return how a stream is revalidated. Equal calls of one client share their checks."""
-        return Permit((self.caller.authorization, self.certificate, self._wanted), self.check)
+        """Return the callback that revalidates a stream. Equal calls of a client share it."""
+        return Permit((self.caller.authorization, self.certificate, self._attributes), self.check)
 
     def record(self, stage: Stage = "response-complete") -> None:
         """Write an audit entry, if there is a log."""
         audit = self._guard.audit
         if audit is None:
             return
-        user, wanted = self.caller.user, self._wanted
+        user, attributes = self.caller.user, self._attributes
         request_body = response_body = b""
-        if self.is_allowed and audit.has_request_body(user, wanted):
-            request_body = json_of(self._request, audit.body_bytes_max)
-        if self.response is not None and audit.has_response_body(user, wanted):
-            response_body = json_of(self.response, audit.body_bytes_max)
+        if self.is_allowed and audit.has_request_body(user, attributes):
+            request_body = _audit_json(self._request, audit.body_bytes_max)
+        if self.response is not None and audit.has_response_body(user, attributes):
+            response_body = _audit_json(self.response, audit.body_bytes_max)
         audit.record(
             audit.Entry(
                 request_id=self._request_id,
                 user=user,
                 address=self.caller.address,
-                wanted=wanted,
+                wanted=attributes,
                 is_allowed=self.is_allowed,
                 status=self.status,
-                reason=self.reason or _reason_in(self.response),
-                duration_s=_CLOCK.monotonic_s() - self._began_s,
+                reason=self.reason or _no_op_reason(self.response),
+                duration_s=_CLOCK.monotonic_s() - self._started_s,
                 stage=stage,
                 user_agent=_metadata(self._context, "user-agent"),
                 request_body=request_body,
@@ -162,43 +164,43 @@ class Admitted:
         )
 
 
-def _attributes_of(declared: GrpcCall, request: Any) -> Attributes:  # noqa: ANN401 - a message
-    """Return what a call wants to do."""
+def _attributes_of(call: GrpcCall, request: Any) -> Attributes:  # noqa: ANN401 - a message
+    """Return the authorization attributes of a call: permission, namespace and name."""
     namespace = ""
-    if declared.namespace:
-        namespace = namespace_wanted(attrgetter(declared.namespace)(request))
+    if call.namespace:
+        namespace = namespace_wanted(attrgetter(call.namespace)(request))
     name = ""
-    if declared.name:
-        find = attrgetter(declared.name) if isinstance(declared.name, str) else declared.name
-        name = find(request)
-    return Attributes(declared.permission, namespace, name)
+    if call.name:
+        name_of = attrgetter(call.name) if isinstance(call.name, str) else call.name
+        name = name_of(request)
+    return Attributes(call.permission, namespace, name)
 
 
-async def _authorization_in(request: Message, declared: GrpcCall, address: str) -> str:
-    """Return the token in a message as metadata would have it."""
-    token: str = attrgetter(declared.token)(request)
-    if declared.find_token is not None:
-        token = await declared.find_token(token, address)
+async def _authorization_from_request(request: Message, call: GrpcCall, address: str) -> str:
+    """Return the token in a request field as an `authorization` value."""
+    token: str = attrgetter(call.token)(request)
+    if call.find_token is not None:
+        token = await call.find_token(token, address)
     return f"Bearer {token}" if token else ""
 
 
-def _reason_in(response: Message | None) -> str:
-    """Return why an answered call changed nothing, "" if it did."""
+def _no_op_reason(response: Message | None) -> str:
+    """Return why a call with the status OK changed nothing, or ""."""
     error: str = getattr(response, "error", "")
     return error or ("" if getattr(response, "deleted", True) else ABSENT)
 
 
-def _metadata(context: ServicerContext[Any, Any], wanted: str) -> str:
+def _metadata(context: ServicerContext[Any, Any], key: str) -> str:
     for name, value in context.invocation_metadata() or ():
-        if name == wanted:
+        if name == key:
             return value.decode("latin-1") if isinstance(value, bytes) else value
     return ""
 
 
 def _certificate(context: ServicerContext[Any, Any]) -> bytes | None:
     """Return the caller's certificate in DER, which the handshake has verified."""
-    found = context.auth_context().get("x509_pem_cert")
-    return ssl.PEM_cert_to_DER_cert(next(iter(found)).decode()) if found else None
+    certificates = context.auth_context().get("x509_pem_cert")
+    return ssl.PEM_cert_to_DER_cert(next(iter(certificates)).decode()) if certificates else None
 
 
 def _address(context: ServicerContext[Any, Any]) -> str:
@@ -207,21 +209,18 @@ def _address(context: ServicerContext[Any, Any]) -> str:
     return address.rpartition(":")[0].strip("[]")
 
 
-# MERGED Messages as JSON, for the audit log.
+def _audit_json(message: Message, bytes_max: int) -> bytes:
+    """Encode a message as JSON for the audit log, with the field names of the proto file.
 
-
-def json_of(message: Message, bytes_max: int) -> bytes:
-    """Return a message as JSON, with the names of its fields in the contract.
-
-    A message that would be larger is returned in its own encoding, because JSON takes much longer.
+    A message above `bytes_max` stays in protobuf's encoding, because JSON takes much longer.
     """
     from google.protobuf import json_format  # noqa: PLC0415 - only a log with bodies needs it
 
     if message.ByteSize() > bytes_max:
         return message.SerializeToString()
     try:
-        text = json_format.MessageToJson(message, indent=None, preserving_proto_field_name=True)
+        encoded = json_format.MessageToJson(message, indent=None, preserving_proto_field_name=True)
     except (json_format.Error, ValueError):
-        # JSON has no form for some texts in a field mask.
+        # JSON has no form for some strings in a field mask.
         return message.SerializeToString()
-    return text.encode()
+    return encoded.encode()

@@ -25,7 +25,7 @@ class GrpcOptions:
     """Address, certificate and limits.
 
     Clients that ping more often than `ping_interval_s_min` are disconnected, and so are those that
-    do not answer the server's ping within `keep_alive_timeout_s`.
+    do not acknowledge the server's ping within `keep_alive_timeout_s`.
     """
 
     listen: Address
@@ -41,7 +41,7 @@ class GrpcOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GrpcDependencies:
-    """The parts with their calls, the source of the health status, and the metrics registry."""
+    """The parts with their methods, the source of the health status, and the metrics."""
 
     parts: Sequence[Part]
     node: NodeInfoSource

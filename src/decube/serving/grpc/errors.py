@@ -1,10 +1,10 @@
 """Errors over gRPC.
 
-Expected errors, like an absent pod, are part of the response, and the call succeeds: `success` or
-`found` is false, and `error` has the reason. The released contract has it so. All other errors end
-the call with the code in `ANSWERS` and a google.rpc.Status. It contains an ErrorInfo (reason: the
-error code; metadata: the details) and, if a retry can help, a RetryInfo. Calls whose response has
-no `error` field end in this way for every error.
+Expected errors, like an absent pod, are fields of the response, and the call succeeds: `success` or
+`found` is false, and `error` has the reason. The released API requires this. All other errors end
+the call with the code in `ERROR_MAPPINGS` and a google.rpc.Status. It contains an ErrorInfo
+(reason: the error code; metadata: the details) and, if a retry can help, a RetryInfo. Methods whose
+response has no `error` field fail in this way for every error.
 """
 
 from __future__ import annotations
@@ -55,13 +55,13 @@ class ErrorFields(TypedDict):
 
 
 def describe(error: DecubeError) -> ErrorFields:
-    """Return the fields of a response for an error."""
+    """Return the error fields of a response message."""
     version = str(error.details.get("resource_version", ""))
     return ErrorFields(error=error.message, error_code=error.code, current_resource_version=version)
 
 
 async def fail(context: ServicerContext[Message, Message], error: Exception) -> NoReturn:
-    """End a call with an error's status."""
+    """Abort a call with the gRPC status of an error."""
     if not isinstance(error, DecubeError):
         _log.error("call failed", exc_info=error)
         error = Internal("internal error: see the server's log")
@@ -71,17 +71,17 @@ async def fail(context: ServicerContext[Message, Message], error: Exception) -> 
         _log.error("call failed", error=error.message)
     code = grpc.StatusCode[mapping_of(error).grpc_code]
     status = status_pb2.Status(code=code.value[0], message=error.message, details=_details(error))
-    rich = rpc_status.to_status(status)
-    await context.abort(code, error.message, rich.trailing_metadata)
+    rich_status = rpc_status.to_status(status)
+    await context.abort(code, error.message, rich_status.trailing_metadata)
 
 
 def _details(error: DecubeError) -> list[AnyMessage]:
-    facts = {name: str(value) for name, value in error.details.items()}
-    info = error_details_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata=facts)
+    metadata = {name: str(value) for name, value in error.details.items()}
+    info = error_details_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata=metadata)
     details = [_any(info)]
     if isinstance(error, Unavailable) or (isinstance(error, Exhausted) and error.retry_after_s):
-        wait = Duration(seconds=math.ceil(error.retry_after_s))
-        details.append(_any(error_details_pb2.RetryInfo(retry_delay=wait)))
+        delay = Duration(seconds=math.ceil(error.retry_after_s))
+        details.append(_any(error_details_pb2.RetryInfo(retry_delay=delay)))
     return details
 
 

@@ -29,7 +29,7 @@ _NOT_SERVING: Final = health_pb2.HealthCheckResponse.NOT_SERVING
 
 
 class ServingHealth:
-    """Checks the server every second, and reports changes to watchers."""
+    """Polls the server's health every second, and publishes changes to watchers."""
 
     def __init__(
         self, node: NodeInfoSource, services: Sequence[str], clock: Clock = _SYSTEM_CLOCK
@@ -38,7 +38,7 @@ class ServingHealth:
         self._services = services
         self._clock = clock
         self._servicer = health.aio.HealthServicer()
-        self._checking: asyncio.Task[None] | None = None
+        self._polling: asyncio.Task[None] | None = None
         self._reported: bool | None = None
 
     def add_to(self, server: grpc.aio.Server) -> None:
@@ -48,16 +48,16 @@ class ServingHealth:
     async def start(self) -> None:
         """Set the status, and start the checks."""
         await self._report()
-        self._checking = asyncio.create_task(self._check(), name="grpc-health")
+        self._polling = asyncio.create_task(self._poll(), name="grpc-health")
 
     async def stop(self) -> None:
         """Stop the checks, and report NOT_SERVING."""
-        if self._checking is not None:
-            self._checking.cancel()
-            await asyncio.gather(self._checking, return_exceptions=True)
+        if self._polling is not None:
+            self._polling.cancel()
+            await asyncio.gather(self._polling, return_exceptions=True)
         await self._servicer.enter_graceful_shutdown()
 
-    async def _check(self) -> None:
+    async def _poll(self) -> None:
         while True:
             await self._clock.sleep(CHECK_INTERVAL_S)
             await self._report()

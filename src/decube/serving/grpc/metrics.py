@@ -22,16 +22,16 @@ _SYSTEM_CLOCK = SystemClock()
 
 
 class GrpcMetrics:
-    """Counts all calls; `of` returns the part for one method."""
+    """The request counter and duration histogram of all methods."""
 
     def __init__(self, registry: CollectorRegistry, *, clock: Clock = _SYSTEM_CLOCK) -> None:
         self.clock = clock
         self.calls = Counter(
-            "decube_grpc_requests", "Calls answered", ("method", "code"), registry=registry
+            "decube_grpc_requests", "Completed calls", ("method", "code"), registry=registry
         )
         self.durations = Histogram(
             "decube_grpc_request_duration_seconds",
-            "Time from a call's request to its answer",
+            "Time from a call's request to its response",
             ("method",),
             registry=registry,
             buckets=_BUCKETS_S,
@@ -48,26 +48,26 @@ class MethodMetrics:
     def __init__(self, metrics: GrpcMetrics, method: str) -> None:
         self._method = method
         self._calls = metrics.calls
-        self._answered = metrics.calls.labels(method, grpc.StatusCode.OK.name)
+        self._succeeded = metrics.calls.labels(method, grpc.StatusCode.OK.name)
         self._timer = metrics.durations.labels(method)
         self._monotonic_s = metrics.clock.monotonic_s
 
     @contextmanager
     def call(self, context: ServicerContext[object, object]) -> Iterator[None]:
         """Count one call with its final status."""
-        began_s = self._monotonic_s()
+        started_s = self._monotonic_s()
         try:
             yield
         except BaseException:
-            self._calls.labels(self._method, _failure(context.code())).inc()
+            self._calls.labels(self._method, _status_label(context.code())).inc()
             raise
         else:
-            self._answered.inc()
+            self._succeeded.inc()
         finally:
-            self._timer.observe(self._monotonic_s() - began_s)
+            self._timer.observe(self._monotonic_s() - started_s)
 
 
-def _failure(code: grpc.StatusCode | int | None) -> str:
+def _status_label(code: grpc.StatusCode | int | None) -> str:
     # A call without a status was cancelled by its client.
     if isinstance(code, grpc.StatusCode) and code is not grpc.StatusCode.OK:
         return code.name

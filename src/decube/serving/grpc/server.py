@@ -28,14 +28,14 @@ _MS = 1000
 
 
 class GrpcServer:
-    """The gRPC listener. `start`, then `stop` once; both on the same event loop."""
+    """The gRPC server. Call `start`, then `stop` once, both on the same event loop."""
 
     def __init__(self, dependencies: GrpcDependencies) -> None:
         self._options = dependencies.options
         self._address = dependencies.options.listen
         self._stopping = asyncio.Event()
         self._streams = OpenStreams(SystemClock())
-        self._checking: asyncio.Task[None] | None = None
+        self._revalidation: asyncio.Task[None] | None = None
         access = GrpcAccess(dependencies.guard, dependencies.guarded_mode)
         metrics = GrpcMetrics(dependencies.metrics)
         services = Services(metrics, access, self._streams, self._stopping)
@@ -48,7 +48,7 @@ class GrpcServer:
 
     @property
     def address(self) -> Address:
-        """The address of the listener. After the start it has the actual port."""
+        """The listen address. After `start` it has the actual port."""
         return self._address
 
     async def start(self) -> Address:
@@ -65,7 +65,7 @@ class GrpcServer:
         await server.start()
         await self._health.start()
         self._server = server
-        self._checking = asyncio.create_task(self._streams.run(), name="grpc-open-streams")
+        self._revalidation = asyncio.create_task(self._streams.run(), name="grpc-open-streams")
         return self._address
 
     async def stop(self, timeout_s: float = 10.0) -> None:
@@ -75,8 +75,8 @@ class GrpcServer:
         self._stopping.set()
         await self._health.stop()
         await self._server.stop(grace=timeout_s)
-        if self._checking is not None:
-            self._checking.cancel()
+        if self._revalidation is not None:
+            self._revalidation.cancel()
         self._server = None
 
     def _bind(self, server: grpc.aio.Server) -> int:
@@ -110,23 +110,21 @@ def _channel_options(options: GrpcOptions) -> list[tuple[str, int]]:
     ]
 
 
-# MERGED The listener's certificate for grpcio, which asks for it before each handshake.
-# MERGED
-# MERGED gRPC's core supports TLS 1.2 and later, and calls back on its own threads.
-
-
 def server_credentials(certificate: ServerCertificate) -> grpc.ServerCredentials:
-    """Return credentials that change with the certificate."""
+    """Return credentials that follow certificate reloads.
+
+    grpcio fetches the certificate before each handshake, on its own threads.
+    """
     require(certificate.client_auth != "request", "grpcio can only require certificates, or not")
     current = certificate.material
 
     def fetch() -> grpc.ServerCertificateConfiguration | None:
         nonlocal current
-        material = certificate.material
-        if material is current:
+        loaded = certificate.material
+        if loaded is current:
             return None
-        current = material
-        return _configuration(material)
+        current = loaded
+        return _configuration(loaded)
 
     return grpc.dynamic_ssl_server_credentials(
         _configuration(current),
@@ -135,8 +133,8 @@ def server_credentials(certificate: ServerCertificate) -> grpc.ServerCredentials
     )
 
 
-def _configuration(material: LoadedCertificate) -> grpc.ServerCertificateConfiguration:
+def _configuration(loaded: LoadedCertificate) -> grpc.ServerCertificateConfiguration:
     return grpc.ssl_server_certificate_configuration(
-        [(material.private_key_pem, material.certificate_pem)],
-        root_certificates=material.authorities_pem,
+        [(loaded.private_key_pem, loaded.certificate_pem)],
+        root_certificates=loaded.ca_pem,
     )

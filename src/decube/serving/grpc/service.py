@@ -1,4 +1,4 @@
-"""The services of all parts.
+"""Builds grpcio's handlers from the methods of all parts.
 
 For each service, the parts must provide exactly the calls in its descriptor. Calls without the name
 of a service belong to `proto.DeCubeService`.
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
     from grpc.aio import ServicerContext
 
-    from decube.serving.grpc.access import Admitted, GrpcAccess
+    from decube.serving.grpc.access import AuthorizedCall, GrpcAccess
     from decube.serving.grpc.metrics import GrpcMetrics, MethodMetrics
     from decube.serving.open_streams import OpenStreams, Revocation
     from decube.serving.part import Call, CallWithCaller, CallWithContext, GrpcCall, Stream
@@ -37,7 +37,7 @@ SERVICE_NAME: Final = DESCRIPTOR.services_by_name["DeCubeService"].full_name
 
 
 def services_of(calls: Mapping[str, GrpcCall]) -> dict[str, dict[str, GrpcCall]]:
-    """Return the calls of each service by their names."""
+    """Group methods by the name of their service."""
     services: dict[str, dict[str, GrpcCall]] = defaultdict(dict)
     for path, call in calls.items():
         service, _, name = path.rpartition("/")
@@ -46,7 +46,7 @@ def services_of(calls: Mapping[str, GrpcCall]) -> dict[str, dict[str, GrpcCall]]
 
 
 class Services:
-    """Makes the handlers of calls. Streams end when `stopping` is set."""
+    """Creates the grpcio handlers of services. Streams end when `stopping` is set."""
 
     def __init__(
         self,
@@ -77,83 +77,82 @@ class Services:
         )
 
     def _handler(
-        self, method: MethodDescriptor, declared: GrpcCall, metrics: MethodMetrics
+        self, method: MethodDescriptor, call: GrpcCall, metrics: MethodMetrics
     ) -> grpc.RpcMethodHandler[Any, Any]:
-        kind = GetMessageClass(method.input_type)
+        message_type = GetMessageClass(method.input_type)
         serve_parsed = self._stream if method.server_streaming else self._respond
 
         # Parsed here, because grpcio reports invalid bytes as UNKNOWN and logs a traceback.
         async def serve(request: bytes, context: ServicerContext[Any, Any]) -> Any:  # noqa: ANN401
             with metrics.call(context):
                 try:
-                    message = await self._read(kind, request, declared, context)
-                    return await serve_parsed(declared, message, context)
+                    message = await self._decode(message_type, request, call, context)
+                    return await serve_parsed(call, message, context)
                 except Exception as error:  # noqa: BLE001 - every error ends the call
                     await fail(context, error)
 
-        make = (
+        make_handler = (
             grpc.unary_stream_rpc_method_handler
             if method.server_streaming
             else grpc.unary_unary_rpc_method_handler
         )
         serialize = GetMessageClass(method.output_type).SerializeToString
-        return make(serve, response_serializer=serialize)
+        return make_handler(serve, response_serializer=serialize)
 
-    async def _read(
+    async def _decode(
         self,
-        kind: type[Message],
+        message_type: type[Message],
         content: bytes,
-        declared: GrpcCall,
+        call: GrpcCall,
         context: ServicerContext[Any, Any],
     ) -> Message:
-        """Read a message. Raises `Invalid`, but first what the call raises for its caller."""
+        """Decode a request. Raises `Invalid`, but authorization errors take precedence."""
         try:
-            return kind.FromString(content)
+            return message_type.FromString(content)
         except DecodeError as error:
             # This also writes an audit entry.
-            async with self._access.admit(declared, kind(), context):
-                raise Invalid(f"the request is not a {kind.DESCRIPTOR.full_name}") from error
+            async with self._access.authorize(call, message_type(), context):
+                raise Invalid(
+                    f"the request is not a {message_type.DESCRIPTOR.full_name}"
+                ) from error
 
     async def _respond(
         self,
-        declared: GrpcCall,
+        call: GrpcCall,
         request: Any,  # noqa: ANN401 - a message
         context: ServicerContext[Any, Any],
     ) -> Any:  # noqa: ANN401 - a message
-        if self._access.needs_nothing(declared):
-            return await _run(declared, request, context, None)
-        async with self._access.admit(declared, request, context) as admitted:
-            admitted.response = await _run(declared, request, context, admitted)
-        return admitted.response
+        if self._access.can_skip_checks(call):
+            return await _run(call, request, context, None)
+        async with self._access.authorize(call, request, context) as authorized:
+            authorized.response = await _run(call, request, context, authorized)
+        return authorized.response
 
     async def _stream(
         self,
-        declared: GrpcCall,
+        call: GrpcCall,
         request: Any,  # noqa: ANN401 - a message
         context: ServicerContext[Any, Any],
     ) -> None:
-        async with self._access.admit(declared, request, context) as admitted:
-            admitted.is_stream = True
-            admitted.record("response-started")
-            messages = cast("Stream", declared.run)(request, admitted.caller)
-            revocation = self._streams.add(admitted.permit())
-            await send_stream(messages, context.write, admitted.check, revocation, self._stopping)
+        async with self._access.authorize(call, request, context) as authorized:
+            authorized.is_stream = True
+            authorized.record("response-started")
+            messages = cast("Stream", call.run)(request, authorized.caller)
+            revocation = self._streams.add(authorized.permit())
+            await send_stream(messages, context.write, authorized.check, revocation, self._stopping)
 
 
 async def _run(
-    declared: GrpcCall,
+    call: GrpcCall,
     request: Any,  # noqa: ANN401 - a message
     context: ServicerContext[Any, Any],
-    admitted: Admitted | None,
+    authorized: AuthorizedCall | None,
 ) -> Any:  # noqa: ANN401 - a message
-    if declared.gets_context:
-        return await cast("CallWithContext", declared.run)(request, context)
-    if declared.gets_caller and admitted is not None:
-        return await cast("CallWithCaller", declared.run)(request, admitted.caller)
-    return await cast("Call", declared.run)(request)
-
-
-# MERGED Streams of responses. They end with the permission of their caller, and when the server stops.
+    if call.gets_context:
+        return await cast("CallWithContext", call.run)(request, context)
+    if call.gets_caller and authorized is not None:
+        return await cast("CallWithCaller", call.run)(request, authorized.caller)
+    return await cast("Call", call.run)(request)
 
 
 async def send_stream(
@@ -163,38 +162,39 @@ async def send_stream(
     revocation: Revocation,
     stopping: asyncio.Event,
 ) -> None:
-    """Send all messages, each after a check. Raises what the check raises, and `Unavailable`."""
+    """Send all messages of a server stream, and revalidate the caller before each.
+
+    Raises the error of the check or revocation, and `Unavailable` when the server stops.
+    """
     stop = asyncio.ensure_future(stopping.wait())
-    reading = asyncio.ensure_future(anext(messages, None))
-    awaited: set[asyncio.Future[Any]] = {revocation, stop}
+    next_message = asyncio.ensure_future(anext(messages, None))
+    interrupts: set[asyncio.Future[Any]] = {revocation, stop}
     try:
         while True:
-            await asyncio.wait(awaited | {reading}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(interrupts | {next_message}, return_when=asyncio.FIRST_COMPLETED)
             if revocation.done():
                 raise revocation.result()
             await check()
             if stop.done():
                 raise Unavailable("the server stops: call again")
-            message = reading.result()
+            message = next_message.result()
             if message is None:
                 return
             await send(message)
-            reading = asyncio.ensure_future(anext(messages, None))
+            next_message = asyncio.ensure_future(anext(messages, None))
     finally:
         revocation.cancel()
         stop.cancel()
-        reading.cancel()
-        await asyncio.gather(stop, reading, return_exceptions=True)
-
-
-# MERGED Errors for calls that do not exist, with the call that was probably meant.
-# MERGED
-# MERGED gRPC's own error is "Method not found!". A frequent cause is a client that was generated for another
-# MERGED package.
+        next_message.cancel()
+        await asyncio.gather(stop, next_message, return_exceptions=True)
 
 
 class UnknownCalls(grpc.GenericRpcHandler):
-    """Answers every call. It must be the last handler of a server with these services."""
+    """Fails calls of unknown methods with a suggestion. Register it as the last handler.
+
+    gRPC's own error is "Method not found!". A frequent cause is a client that was generated for
+    another package.
+    """
 
     def __init__(self, services: Iterable[str]) -> None:
         self._paths = [
@@ -209,18 +209,18 @@ class UnknownCalls(grpc.GenericRpcHandler):
         """Return a handler that fails before it reads a message."""
         path = str(handler_call_details.method)
 
-        async def refuse(
+        async def reject(
             _messages: AsyncIterator[bytes], context: ServicerContext[Any, Any]
         ) -> None:
-            await fail(context, Unimplemented(_message(path, self._paths)))
+            await fail(context, Unimplemented(_unknown_call_message(path, self._paths)))
 
-        return grpc.stream_unary_rpc_method_handler(refuse)
+        return grpc.stream_unary_rpc_method_handler(reject)
 
 
-def _message(path: str, paths: Sequence[str]) -> str:
+def _unknown_call_message(path: str, paths: Sequence[str]) -> str:
     # Without the package first, because it can be the only difference.
     name = path.rpartition("/")[2]
-    same = [known for known in paths if known.endswith(f"/{name}")]
-    near = same or difflib.get_close_matches(path, paths, n=1)
-    hint = f"did you mean {near[0]}?" if near else "reflection lists all calls"
+    same_name = [valid_path for valid_path in paths if valid_path.endswith(f"/{name}")]
+    closest = same_name or difflib.get_close_matches(path, paths, n=1)
+    hint = f"did you mean {closest[0]}?" if closest else "reflection lists all calls"
     return f"there is no call {shown(path)}: {hint}"

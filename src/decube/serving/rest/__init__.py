@@ -1,1 +1,1 @@
-"""The HTTP/1.1 server, its errors, and the OpenAPI document."""
+"""The REST server: routing, request parsing, access control, errors and streams."""

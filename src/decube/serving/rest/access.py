@@ -1,7 +1,8 @@
-"""Access control of the REST API: who sends a request, whether it is allowed, and its audit entry.
+"""Authentication, authorization and audit logging of REST requests.
 
-The user is known before the route, the permission after it. Without access control, `GuardedMode`
-decides after the route; requests to open routes then only pass checks of attributes.
+The user is authenticated before routing, and authorized after it. Without access control,
+`GuardedMode` does both after routing, and only for guarded routes. A request from the web page also
+has a session; its streams end with that session.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     from decube.access.web_sessions import WebSessions
 
 _USER_KEY: Final = "decube.user"
-_WANTED_KEY: Final = "decube.wanted"
+_ATTRIBUTES_KEY: Final = "decube.attributes"
 _OBJECT_KEY: Final = "decube.object"
 _BODY_KEY: Final = "decube.body"
 _NAME_LENGTH_MAX: Final = 256
@@ -50,22 +51,24 @@ _VERBS: Final[Mapping[str, Verb]] = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
+_TOKEN_KEY: Final = "decube.web-session"  # noqa: S105 - the name of a field
+_SESSIONS_KEY: Final = "decube.web-sessions"
 
 
 class RestAccess:
-    """The guard, for requests of REST."""
+    """Applies access control to REST requests."""
 
     def __init__(self, guard: Guard, mode: GuardedMode | None = None) -> None:
         self._guard = guard
         self._mode = mode
 
     @property
-    def keeps_bodies(self) -> bool:
-        """Whether the audit log wants the bodies of some requests."""
+    def audits_bodies(self) -> bool:
+        """Whether the audit policy records request bodies."""
         return self._guard.audit is not None and self._guard.audit.has_bodies
 
-    async def identify(self, scope: Scope, headers: Mapping[bytes, bytes]) -> None:
-        """Find the user of a request. Raises `Unauthenticated` and `Exhausted`."""
+    async def authenticate(self, scope: Scope, headers: Mapping[bytes, bytes]) -> None:
+        """Authenticate the user of a request. Raises `Unauthenticated` and `Exhausted`."""
         if not self._guard.is_on:
             return
         state = scope["state"]
@@ -75,7 +78,7 @@ class RestAccess:
         # A stream that ends because of its token still belongs to its user.
         state.setdefault(_USER_KEY, ANONYMOUS)
         try:
-            user = self._guard.authenticate(_presented(scope, headers))
+            user = self._guard.authenticate(_credentials_of(scope, headers))
             state[_USER_KEY] = user if isinstance(user, User) else await user
         except DecubeError as error:
             state[DENIAL_KEY] = error.message
@@ -83,58 +86,62 @@ class RestAccess:
 
     async def authorize(self, request: Request[Any, Any, Any]) -> None:
         """Check the permission that the route declares. Raises `Denied` and `Unauthenticated`."""
-        declared = request.route_handler.opt[PERMISSION]
-        mode = None if is_open(declared.permission) else self._mode
+        required = request.route_handler.opt[PERMISSION]
+        mode = None if is_open(required.permission) else self._mode
         if not self._guard.is_on and self._guard.audit is None and mode is None:
             return
-        request.scope["state"][_WANTED_KEY] = await attributes_of(declared, request)
+        request.scope["state"][_ATTRIBUTES_KEY] = await attributes_of(required, request)
         if self._guard.is_on:
             self._check(request.scope)
         elif mode is not None:
-            await _admit(mode, request.scope)
+            await _check_guarded_mode(mode, request.scope)
 
     async def keep_body(self, request: Request[Any, Any, Any]) -> None:
-        """Keep the body of an allowed request for the audit log, if that wants it."""
+        """Save the body of an authorized request, if the audit policy records it."""
         audit = self._guard.audit
         if audit is None or not audit.has_bodies:
             return
         state = request.scope["state"]
         has_body = "body" in request.route_handler.parsed_fn_signature.parameters
-        if has_body and audit.has_request_body(user_of(request.scope), state[_WANTED_KEY]):
+        if has_body and audit.has_request_body(user_of(request.scope), state[_ATTRIBUTES_KEY]):
             state[_BODY_KEY] = await request.body()
 
     async def recheck(self, scope: Scope) -> None:
-        """Check a long request again: its token, its permission and access control can change.
+        """Revalidate a long-running request, whose token or permission can have been revoked.
 
-        Raises like `identify` and `authorize`.
+        Raises like `authenticate` and `authorize`.
         """
         await check_session(scope)
         state = scope["state"]
         if not self._guard.is_on:
-            wanted = state.get(_WANTED_KEY)
-            if self._mode is not None and wanted is not None and is_guarded(wanted.permission):
-                await _admit(self._mode, scope)
+            attributes = state.get(_ATTRIBUTES_KEY)
+            if (
+                self._mode is not None
+                and attributes is not None
+                and is_guarded(attributes.permission)
+            ):
+                await _check_guarded_mode(self._mode, scope)
             return
-        if _WANTED_KEY not in state:
+        if _ATTRIBUTES_KEY not in state:
             raise Unauthenticated("access control was turned on: send the request again")
-        await self.identify(scope, state[HEADERS_KEY])
+        await self.authenticate(scope, state[HEADERS_KEY])
         self._check(scope)
 
     def permit_of(self, scope: Scope) -> Permit:
-        """Return how a stream is revalidated. Equal requests of one client share their checks."""
+        """Return the callback that revalidates a stream. Equal requests of a client share it."""
         state = scope["state"]
         credential = (
             state[HEADERS_KEY].get(b"authorization"),
             session_of(scope),
             *peer_identity_of(scope).items(),
-            state.get(_WANTED_KEY),
+            state.get(_ATTRIBUTES_KEY),
         )
         return Permit(credential, partial(self.recheck, scope))
 
     def _check(self, scope: Scope) -> None:
         state = scope["state"]
         try:
-            self._guard.check(user_of(scope), state[_WANTED_KEY])
+            self._guard.check(user_of(scope), state[_ATTRIBUTES_KEY])
         except DecubeError as error:
             state[DENIAL_KEY] = error.message
             raise
@@ -147,22 +154,24 @@ class RestAccess:
         body: bytes = b"",
         stage: Stage = "response-complete",
     ) -> None:
-        """Write an audit entry of a request. `body` is that of the response."""
+        """Write the audit entry of a request. `body` is the response body."""
         audit = self._guard.audit
         if audit is None:
             return
         state = scope["state"]
-        user, wanted = user_of(scope), state.get(_WANTED_KEY)
-        if wanted is not None and (name := state.get(_OBJECT_KEY)):
-            wanted = Attributes(wanted.permission, wanted.namespace, name)
+        user, attributes = user_of(scope), state.get(_ATTRIBUTES_KEY)
+        if attributes is not None and (name := state.get(_OBJECT_KEY)):
+            attributes = Attributes(attributes.permission, attributes.namespace, name)
         is_allowed = DENIAL_KEY not in state
-        has_body = is_allowed and wanted is not None and audit.has_response_body(user, wanted)
+        has_body = (
+            is_allowed and attributes is not None and audit.has_response_body(user, attributes)
+        )
         audit.record(
             audit.Entry(
                 request_id=state[REQUEST_ID_KEY],
                 user=user,
                 address=address_of(scope),
-                wanted=wanted or _without_route(scope),
+                wanted=attributes or _attributes_without_route(scope),
                 is_allowed=is_allowed,
                 status=status,
                 reason=ABSENT if body == _NOT_DELETED else state.get(DENIAL_KEY, ""),
@@ -175,38 +184,38 @@ class RestAccess:
         )
 
 
-def _presented(scope: Scope, headers: Mapping[bytes, bytes]) -> Presented:
+def _credentials_of(scope: Scope, headers: Mapping[bytes, bytes]) -> Presented:
     authorization = headers.get(b"authorization", b"").decode("latin-1")
-    # A token counts before the certificate.
+    # A token takes precedence over the certificate.
     certificate = None if authorization else certificate_of(scope)
     return Presented(authorization, certificate, address_of(scope))
 
 
-async def _admit(mode: GuardedMode, scope: Scope) -> None:
-    """Identify and check the user of a request while access control is off."""
+async def _check_guarded_mode(mode: GuardedMode, scope: Scope) -> None:
+    """Authenticate and authorize a request to a guarded route while access control is off."""
     state = scope["state"]
-    presented, wanted = _presented(scope, state[HEADERS_KEY]), state[_WANTED_KEY]
+    credentials, attributes = _credentials_of(scope, state[HEADERS_KEY]), state[_ATTRIBUTES_KEY]
     try:
-        state[_USER_KEY] = OWNER if is_owner(scope) else await mode.admit(presented, wanted)
-        mode.check(state[_USER_KEY], wanted)
+        state[_USER_KEY] = OWNER if is_owner(scope) else await mode.admit(credentials, attributes)
+        mode.check(state[_USER_KEY], attributes)
     except DecubeError as error:
         state[DENIAL_KEY] = error.message
         raise
 
 
-def _without_route(scope: Scope) -> Attributes:
-    """Return the attributes of a request that was refused before its route was found."""
+def _attributes_without_route(scope: Scope) -> Attributes:
+    """Return the audit attributes of a request that was rejected before routing."""
     verb = _VERBS.get(str(dict(scope).get("method")), "get")
     return Attributes(Permission(verb, ""), path=scope["path"])
 
 
 def set_user(scope: Scope, user: User) -> None:
-    """Set the user of a request that its route identifies, for the audit log."""
+    """Set the audited user, for a handler that authenticates the request itself."""
     scope["state"][_USER_KEY] = user
 
 
 def set_object(scope: Scope, name: str) -> None:
-    """Name the object of a request for the audit log, if its path does not, such as a new one."""
+    """Set the audited object name if the path lacks it, as when creating an object."""
     scope["state"][_OBJECT_KEY] = name[:_NAME_LENGTH_MAX]
 
 
@@ -216,24 +225,18 @@ def user_of(scope: Scope) -> User:
     return user
 
 
-# MERGED The session of the web page that sent a request. Its streams end with it.
-
-_TOKEN_KEY: Final = "decube.web-session"  # noqa: S105 - the name of a field
-_SESSIONS_KEY: Final = "decube.web-sessions"
-
-
 def set_session(scope: Scope, sessions: WebSessions, token: bytes) -> None:
-    """Record that a page sent a request. `token` is its `Authorization`."""
+    """Record the web session of a request. `token` is its `Authorization` header."""
     scope["state"] |= {_TOKEN_KEY: token, _SESSIONS_KEY: sessions}
 
 
 def session_of(scope: Scope) -> bytes | None:
-    """Return the token of a request's session, None if no page sent it."""
+    """Return the token of a request's web session, or None."""
     token: bytes | None = scope.get("state", {}).get(_TOKEN_KEY)
     return token
 
 
 async def check_session(scope: Scope) -> None:
-    """Raise `Unauthenticated` if the session of a request has ended."""
+    """Raise `Unauthenticated` if the web session of a request has ended."""
     if (token := session_of(scope)) is not None:
         await scope["state"][_SESSIONS_KEY].find(token)

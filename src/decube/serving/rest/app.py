@@ -1,4 +1,4 @@
-"""The REST application: the routes of all parts, and one translation of errors."""
+"""Builds the Litestar application from the routes of all parts, and its fast path."""
 
 from __future__ import annotations
 
@@ -9,12 +9,16 @@ from litestar import Litestar, Request, route
 from litestar.types import ASGIApp
 
 from decube.kit.errors import require
-from decube.serving.rest.bodies import refuse_before_body
+from decube.serving.rest.bodies import validate_before_body
 from decube.serving.rest.errors import HttpError, exception_handler, handler_error_response
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.docs_page import DocsRoutes
 from decube.serving.rest.permissions import PERMISSION
-from decube.serving.rest.preconditions import IF_MATCH, IF_NONE_MATCH, refuse_unchecked
+from decube.serving.rest.preconditions import (
+    IF_MATCH,
+    IF_NONE_MATCH,
+    reject_unsupported_preconditions,
+)
 from decube.serving.rest.responses import Response
 from decube.serving.rest.routes import RestRoutes
 
@@ -28,25 +32,32 @@ if TYPE_CHECKING:
     from decube.serving.rest.dependencies import RestOptions
 
 _READS: Final = frozenset({"GET", "OPTIONS"})
+_NO_CONTENT = 204
+_DIRECT: Final = "direct"
+IS_DIRECT: Final = {_DIRECT: True}
+"""The option for a handler of POST requests that are served without the framework."""
+_PARAMETER: Final = re.compile(r"\{(\w+):str\}")
+_HEADERS_FOR_LITESTAR: Final = frozenset({b"expect", b"if-match", b"if-none-match"})
+_BAD_REQUEST: Final = 400
 
 
 def create_app(
     routes: Sequence[RestRoutes], options: RestOptions, version: str, access: RestAccess
 ) -> Litestar:
-    """Make the application. `version` is the product's, for the OpenAPI document."""
+    """Create the Litestar application. `version` appears in the OpenAPI document."""
     docs = RestRoutes(DocsRoutes(version, routes))
     handlers = [handler for part in (*routes, docs) for handler in part.handlers]
 
     async def check_write(request: Request[Any, Any, Any]) -> None:
         await access.authorize(request)
-        _check_headers(request)
+        _validate_headers(request)
         await access.keep_body(request)
 
     for handler in handlers:
         require(PERMISSION in handler.opt, f"{handler.paths} declares no permission")
         is_read = handler.http_methods & _READS
         handler.before_request = access.authorize if is_read else check_write
-    handlers = with_options(handlers)
+    handlers = _with_options_handlers(handlers)
     return Litestar(
         handlers,
         exception_handlers={Exception: exception_handler(options.body_bytes_max)},
@@ -56,60 +67,41 @@ def create_app(
     )
 
 
-def _check_headers(request: Request[Any, Any, Any]) -> None:
-    """Refuse a write by its headers, after its route is found and before its body is read.
+def _validate_headers(request: Request[Any, Any, Any]) -> None:
+    """Validate the headers of a write, after routing and before its body is read.
 
-    The framework's guards would do the same, but it copies the handler for each of them.
+    Litestar's guards could do this, but it copies the handler for each guard.
     """
     headers = headers_of(request.scope)
     if IF_MATCH in headers or IF_NONE_MATCH in headers:
-        refuse_unchecked(request)
+        reject_unsupported_preconditions(request)
     if b"expect" in headers:
-        refuse_before_body(request)
+        validate_before_body(request)
 
 
-# MERGED Responses to OPTIONS, which name the methods of a path.
-# MERGED
-# MERGED The framework has its own, but they name only the methods of a path's first handler, without HEAD.
+def _with_options_handlers(handlers: Iterable[HTTPRouteHandler]) -> list[HTTPRouteHandler]:
+    """Return the handlers, preceded by an OPTIONS handler for each of their paths.
 
-_NO_CONTENT = 204
-
-
-def with_options(handlers: Iterable[HTTPRouteHandler]) -> list[HTTPRouteHandler]:
-    """Return the handlers, preceded by one for OPTIONS on each of their paths."""
+    Litestar's own lists only the methods of a path's first handler, and never HEAD.
+    """
     handlers = list(handlers)
     methods: dict[str, list[str]] = {}
     for handler in handlers:
         for path in handler.paths:
             methods.setdefault(path, []).extend(sorted(handler.http_methods))
-    # The framework makes its own for a path unless it sees these first.
-    return [_options(path, names) for path, names in methods.items()] + handlers
+    # Litestar creates its own for a path unless it sees these first.
+    return [_options_handler(path, names) for path, names in methods.items()] + handlers
 
 
-def _options(path: str, methods: list[str]) -> HTTPRouteHandler:
+def _options_handler(path: str, methods: list[str]) -> HTTPRouteHandler:
     names = ", ".join((*methods, "OPTIONS")).replace("GET", "GET, HEAD")
     header = (b"allow", names.encode())
 
     async def options() -> ASGIApp:
         return Response(_NO_CONTENT, b"", (header,))
 
-    # The framework accepts no 204 from a handler that returns an application: `Response` sets it.
+    # Litestar accepts no 204 from a handler that returns an application: `Response` sets it.
     return route(path, http_method=["OPTIONS"], status_code=200)(options)
-
-
-# MERGED Serves busy routes without the framework, which takes as long as their handlers.
-# MERGED
-# MERGED A handler with `IS_DIRECT` in its options gets the scope and the body, and returns the response. The
-# MERGED checks are those of all routes. The framework still serves requests that need more of it: another
-# MERGED method or form of the path, a condition, `Expect`, a body that is too large, or one for the audit
-# MERGED log.
-
-_DIRECT: Final = "direct"
-IS_DIRECT: Final = {_DIRECT: True}
-"""The option for a handler of POST requests that are served without the framework."""
-_PARAMETER: Final = re.compile(r"\{(\w+):str\}")
-_NEEDS_FRAMEWORK: Final = frozenset({b"expect", b"if-match", b"if-none-match"})
-_BAD_REQUEST: Final = 400
 
 
 class _Route(NamedTuple):
@@ -119,7 +111,11 @@ class _Route(NamedTuple):
 
 
 class FastPath:
-    """The direct ones of some handlers."""
+    """Serves the routes with `fast_path` without Litestar, which costs as much as their handlers.
+
+    The checks are the same as for other routes. Litestar still serves other forms of the path,
+    preconditions, `Expect`, oversized bodies, and bodies that the audit log records.
+    """
 
     def __init__(
         self, handlers: Iterable[HTTPRouteHandler], access: RestAccess, body_bytes_max: int
@@ -138,18 +134,18 @@ class FastPath:
         ]
 
     def find(self, scope: HTTPScope, headers: Mapping[bytes, bytes]) -> ASGIApp | None:
-        """Return the application for a request; None if the framework must serve it."""
+        """Return the application for a request, or None if Litestar must serve it."""
         if scope["method"] != "POST":
             return None
         for path, template, handler in self._routes:
-            if (found := path.fullmatch(scope["path"])) is None:
+            if (match := path.fullmatch(scope["path"])) is None:
                 continue
             size = headers.get(b"content-length", b"")
-            has_room = size.isdigit() and int(size) <= self._body_bytes_max
-            is_plain = has_room and _NEEDS_FRAMEWORK.isdisjoint(headers)
-            if not is_plain or self._access.keeps_bodies:
+            is_small_enough = size.isdigit() and int(size) <= self._body_bytes_max
+            is_plain = is_small_enough and _HEADERS_FOR_LITESTAR.isdisjoint(headers)
+            if not is_plain or self._access.audits_bodies:
                 return None
-            scope["path_params"] = found.groupdict()
+            scope["path_params"] = match.groupdict()
             scope["path_template"] = template
             scope["route_handler"] = handler
             return self._serve
@@ -160,19 +156,19 @@ class FastPath:
         handle = cast("Callable[[Scope, bytes], Awaitable[ASGIApp]]", handler.fn)
         try:
             await self._access.authorize(Request(scope))
-            answer = await handle(scope, await _body(receive))
+            response = await handle(scope, await _read_body(receive))
         except Exception as error:  # noqa: BLE001 - the root of the request
-            answer = handler_error_response(scope, error, self._body_bytes_max)
-        await answer(scope, receive, send)
+            response = handler_error_response(scope, error, self._body_bytes_max)
+        await response(scope, receive, send)
 
 
-async def _body(receive: Receive) -> bytes:
+async def _read_body(receive: Receive) -> bytes:
     """Read a body, whose size the server has checked."""
-    pieces = []
+    chunks = []
     while True:
         message = await receive()
         if message["type"] != "http.request":
             raise HttpError(_BAD_REQUEST, "invalid", "the client disconnected within its request")
-        pieces.append(message["body"])
+        chunks.append(message["body"])
         if not message["more_body"]:
-            return b"".join(pieces)
+            return b"".join(chunks)

@@ -2,10 +2,10 @@
 
 * 415: the content type is not `application/json`. This also blocks forms and plain-text requests
   from foreign web pages, which browsers send without asking.
-* 400: the body is not JSON (with line and column), or a key is given twice. Readers disagree about
-  which of two keys counts.
-* 422: the JSON has another shape. The error has the path of the field, and the most similar name
-  for an unknown one.
+* 400: the body is not JSON (with line and column), or a key is given twice. Parsers disagree about
+  which of two keys wins.
+* 422: the JSON does not match the schema. The error has the path of the field, and the most
+  similar name for an unknown one.
 """
 
 from __future__ import annotations
@@ -39,111 +39,9 @@ _VALUES_PER_UNIT = 10
 
 # msgspec reports the position only as text.
 _AT_BYTE = re.compile(r"(?:JSON is malformed: )?(?P<reason>.*) \(byte (?P<byte>\d+)\)", re.DOTALL)
-
-
-class BodyReader(Generic[S]):
-    """Reads bodies of one shape."""
-
-    def __init__(self, shape: type[S]) -> None:
-        self._decoder = msgspec.json.Decoder(shape)
-        self._shape = shape
-
-    async def read_large(self, scope: Scope, body: bytes) -> S:
-        """Decode a body that can have long lists or maps, in a thread if so. Raises `HttpError`."""
-        return await offload(weigh(body) // _VALUES_PER_UNIT, self.read, scope, body)
-
-    def read(self, scope: Scope, body: bytes) -> S:
-        """Decode a body. Raises `HttpError`."""
-        headers = headers_of(scope)
-        _check_media_type(headers)
-        body = to_utf8(body, headers[b"content-type"].decode("latin-1"))
-        try:
-            decoded = self._decoder.decode(body)
-        except msgspec.ValidationError as error:
-            message, field = explain_validation_error(str(error), self._shape, body)
-            raise HttpError(_UNPROCESSABLE, "invalid", message, field=field or "$") from error
-        except UnicodeDecodeError as error:
-            raise HttpError(_BAD_REQUEST, "invalid", "the body is not UTF-8") from error
-        except RecursionError as error:
-            raise HttpError(_BAD_REQUEST, "invalid", "the body is nested too deeply") from error
-        except msgspec.DecodeError as error:
-            raise _bad_json(str(error), body) from error
-        # msgspec silently uses the last of two keys.
-        try:
-            _every_key_once(body.decode())
-        except (RecursionError, ValueError) as error:  # in a field that the shape does not read
-            raise HttpError(_BAD_REQUEST, "invalid", f"the body cannot be read: {error}") from error
-        return decoded
-
-
-def _refuse_repeated(pairs: list[tuple[str, object]]) -> None:
-    if len(dict(pairs)) == len(pairs):
-        return
-    seen: set[str] = set()
-    for name, _ in pairs:
-        if name in seen:
-            raise HttpError(_BAD_REQUEST, "invalid", f"{shown(name)} is given twice", field=name)
-        seen.add(name)
-
-
-# Only the keys matter, so numbers are not converted.
-_every_key_once = json.JSONDecoder(object_pairs_hook=_refuse_repeated, parse_int=len).decode
-
-
-def refuse_before_body(request: Request[Any, Any, Any]) -> None:
-    """Refuse a body by its headers if the client waits for permission to send it.
-
-    `Expect: 100-continue` requires the final response at this point (RFC 9110, 10.1.1). Raises
-    `HttpError`.
-    """
-    if "body" in request.route_handler.parsed_fn_signature.parameters:
-        _check_media_type(headers_of(request.scope))
-
-
-def _check_media_type(headers: Mapping[bytes, bytes]) -> None:
-    encoding = headers.get(b"content-encoding", b"identity").decode("latin-1").strip()
-    if encoding.lower() not in ("identity", ""):
-        raise HttpError(
-            _UNSUPPORTED_MEDIA_TYPE,
-            "unsupported_media_type",
-            f"content-encoding {shown(encoding)} is not supported: send the body uncompressed",
-            field="content-encoding",
-        )
-    given = headers.get(b"content-type", b"").decode("latin-1")
-    if given.partition(";")[0].strip().lower() != "application/json":
-        raise HttpError(
-            _UNSUPPORTED_MEDIA_TYPE,
-            "unsupported_media_type",
-            f"content-type is {shown(given) if given else 'missing'}: send application/json",
-        )
-
-
-def _bad_json(text: str, body: bytes) -> HttpError:
-    found = _AT_BYTE.fullmatch(text)
-    reason, at = "it ends too early", len(body)
-    if found:
-        reason, at = found["reason"], int(found["byte"])
-        # Here msgspec reports the position after the first of them.
-        at -= reason == "trailing characters"
-    line = body.count(b"\n", 0, at) + 1
-    column = at - (body.rfind(b"\n", 0, at) + 1) + 1
-    return HttpError(
-        _BAD_REQUEST,
-        "invalid",
-        f"the body is not JSON: {reason} at line {line}, column {column}",
-        position=at,
-    )
-
-
-# MERGED Converts JSON bodies to UTF-8, the encoding that JSON has between programs (RFC 8259, 8.1).
-# MERGED
-# MERGED Files from Windows often start with a byte-order mark or are in UTF-16. Both are clear, so that they
-# MERGED are accepted, with or without a `charset` in the content type.
-
-_BAD_REQUEST, _UNSUPPORTED_MEDIA_TYPE = 400, 415
 _UTF_8: Final = "utf-8"
 # The marks of UTF-32 start with those of UTF-16.
-_MARKS: Final = (
+_BOMS: Final = (
     (codecs.BOM_UTF8, _UTF_8),
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -171,17 +69,128 @@ _ENCODINGS: Final = {
 
 Python's own look-up is not used, because it remembers every unknown name.
 """
+_AT_PATH: Final = re.compile(r"(?P<reason>.*?)(?: - at `(?P<path>[^`]*)`)?", re.DOTALL)
+_UNKNOWN_FIELD: Final = re.compile(r"Object contains unknown field `(?P<name>.*)`", re.DOTALL)
+_MISSING_FIELD: Final = re.compile(r"Object missing required field `(?P<name>.*)`", re.DOTALL)
+_INVALID_ENUM: Final = re.compile(r"Invalid enum value (?P<value>.*)", re.DOTALL)
+_PATH_SEGMENT: Final = re.compile(r"[^.\[\]]+")
+_TYPE: Final = re.compile(r"`([a-z |]+)`")
+_TYPE_NAMES: Final = {
+    "array": "a list",
+    "bool": "true or false",
+    "float": "a number",
+    "int": "a whole number",
+    "object": "an object",
+    "str": "text",
+}
+
+
+class BodyReader(Generic[S]):
+    """Decodes JSON request bodies into one struct type."""
+
+    def __init__(self, body_type: type[S]) -> None:
+        self._decoder = msgspec.json.Decoder(body_type)
+        self._body_type = body_type
+
+    async def read_large(self, scope: Scope, body: bytes) -> S:
+        """Decode a body that can have long lists or maps, in a thread if so. Raises `HttpError`."""
+        return await offload(weigh(body) // _VALUES_PER_UNIT, self.read, scope, body)
+
+    def read(self, scope: Scope, body: bytes) -> S:
+        """Decode a body. Raises `HttpError`."""
+        headers = headers_of(scope)
+        _validate_media_type(headers)
+        body = to_utf8(body, headers[b"content-type"].decode("latin-1"))
+        try:
+            decoded = self._decoder.decode(body)
+        except msgspec.ValidationError as error:
+            message, field = explain_validation_error(str(error), self._body_type, body)
+            raise HttpError(_UNPROCESSABLE, "invalid", message, field=field or "$") from error
+        except UnicodeDecodeError as error:
+            raise HttpError(_BAD_REQUEST, "invalid", "the body is not UTF-8") from error
+        except RecursionError as error:
+            raise HttpError(_BAD_REQUEST, "invalid", "the body is nested too deeply") from error
+        except msgspec.DecodeError as error:
+            raise _syntax_error(str(error), body) from error
+        # msgspec silently uses the last of two keys.
+        try:
+            _validate_unique_keys(body.decode())
+        except (RecursionError, ValueError) as error:  # in a field that the struct ignores
+            raise HttpError(_BAD_REQUEST, "invalid", f"the body cannot be read: {error}") from error
+        return decoded
+
+
+def _reject_duplicate_keys(pairs: list[tuple[str, object]]) -> None:
+    if len(dict(pairs)) == len(pairs):
+        return
+    seen: set[str] = set()
+    for name, _ in pairs:
+        if name in seen:
+            raise HttpError(_BAD_REQUEST, "invalid", f"{shown(name)} is given twice", field=name)
+        seen.add(name)
+
+
+# Only the keys matter, so numbers are not converted.
+_validate_unique_keys = json.JSONDecoder(
+    object_pairs_hook=_reject_duplicate_keys, parse_int=len
+).decode
+
+
+def validate_before_body(request: Request[Any, Any, Any]) -> None:
+    """Validate the content type of a request that has `Expect: 100-continue`.
+
+    `Expect: 100-continue` requires the final response at this point (RFC 9110, 10.1.1). Raises
+    `HttpError`.
+    """
+    if "body" in request.route_handler.parsed_fn_signature.parameters:
+        _validate_media_type(headers_of(request.scope))
+
+
+def _validate_media_type(headers: Mapping[bytes, bytes]) -> None:
+    encoding = headers.get(b"content-encoding", b"identity").decode("latin-1").strip()
+    if encoding.lower() not in ("identity", ""):
+        raise HttpError(
+            _UNSUPPORTED_MEDIA_TYPE,
+            "unsupported_media_type",
+            f"content-encoding {shown(encoding)} is not supported: send the body uncompressed",
+            field="content-encoding",
+        )
+    content_type = headers.get(b"content-type", b"").decode("latin-1")
+    if content_type.partition(";")[0].strip().lower() != "application/json":
+        raise HttpError(
+            _UNSUPPORTED_MEDIA_TYPE,
+            "unsupported_media_type",
+            f"content-type is {shown(content_type) if content_type else 'missing'}: "
+            "send application/json",
+        )
+
+
+def _syntax_error(message: str, body: bytes) -> HttpError:
+    match = _AT_BYTE.fullmatch(message)
+    reason, offset = "it ends too early", len(body)
+    if match:
+        reason, offset = match["reason"], int(match["byte"])
+        # Here msgspec reports the position after the first of them.
+        offset -= reason == "trailing characters"
+    line = body.count(b"\n", 0, offset) + 1
+    column = offset - (body.rfind(b"\n", 0, offset) + 1) + 1
+    return HttpError(
+        _BAD_REQUEST,
+        "invalid",
+        f"the body is not JSON: {reason} at line {line}, column {column}",
+        position=offset,
+    )
 
 
 def to_utf8(body: bytes, content_type: str) -> bytes:
-    """Return the body in UTF-8 without a byte-order mark. Raises `HttpError`.
+    """Return a body in UTF-8 without a byte-order mark (RFC 8259, 8.1). Raises `HttpError`.
 
-    A byte-order mark is stronger than the charset of the content type. Bytes without either are
-    returned unchanged.
+    Files from Windows often have such a mark or are in UTF-16. The mark takes precedence over the
+    `charset` of the content type. A body without either is returned unchanged.
     """
     if ";" not in content_type and b"\0" < body[:1] < b"\x80":
         return body
-    encoding = _marked(body) or _declared(content_type)
+    encoding = _encoding_from_bom(body) or _encoding_from_charset(content_type)
     if encoding == _UTF_8:
         return body.removeprefix(codecs.BOM_UTF8)
     try:
@@ -190,13 +199,13 @@ def to_utf8(body: bytes, content_type: str) -> bytes:
         raise HttpError(_BAD_REQUEST, "invalid", f"the body is not {encoding.upper()}") from error
 
 
-def _marked(body: bytes) -> str:
-    return next((encoding for mark, encoding in _MARKS if body.startswith(mark)), "")
+def _encoding_from_bom(body: bytes) -> str:
+    return next((encoding for bom, encoding in _BOMS if body.startswith(bom)), "")
 
 
-def _declared(content_type: str) -> str:
-    found = _CHARSET.search(content_type)
-    name = found[1].strip() if found else ""
+def _encoding_from_charset(content_type: str) -> str:
+    match = _CHARSET.search(content_type)
+    name = match[1].strip() if match else ""
     encoding = _ENCODINGS.get(name.lower().replace("-", "").replace("_", ""))
     if encoding is None:
         raise HttpError(
@@ -208,93 +217,82 @@ def _declared(content_type: str) -> str:
     return encoding
 
 
-# MERGED Explains why a JSON body does not have the shape of a struct.
-# MERGED
-# MERGED msgspec reports the position and path only as text, in the terms of Python:
-# MERGED
-# MERGED     Expected `array`, got `str` - at `$.command`    ->  command: expected a list, got text
-
-_AT_PATH: Final = re.compile(r"(?P<reason>.*?)(?: - at `(?P<path>[^`]*)`)?", re.DOTALL)
-_UNKNOWN_FIELD: Final = re.compile(r"Object contains unknown field `(?P<name>.*)`", re.DOTALL)
-_MISSING_FIELD: Final = re.compile(r"Object missing required field `(?P<name>.*)`", re.DOTALL)
-_WRONG_CHOICE: Final = re.compile(r"Invalid enum value (?P<value>.*)", re.DOTALL)
-_STEP: Final = re.compile(r"[^.\[\]]+")
-_TYPE: Final = re.compile(r"`([a-z |]+)`")
-_WORDS: Final = {
-    "array": "a list",
-    "bool": "true or false",
-    "float": "a number",
-    "int": "a whole number",
-    "object": "an object",
-    "str": "text",
-}
-
-
 class FieldError(NamedTuple):
-    """What is wrong, and the path of the field; "" for the whole body."""
+    """A validation message, and the path of its field; "" for the whole body."""
 
     message: str
     field: str
 
 
-def explain_validation_error(text: str, shape: type[msgspec.Struct], body: bytes) -> FieldError:
-    """Translate the text of a `msgspec.ValidationError` about a body."""
-    found = _AT_PATH.fullmatch(text)
-    reason, path = (found["reason"], found["path"] or "$") if found else (text, "$")
+def explain_validation_error(
+    message: str, body_type: type[msgspec.Struct], body: bytes
+) -> FieldError:
+    """Translate a `msgspec.ValidationError` from Python's terms into JSON's.
+
+    "Expected `array`, got `str` - at `$.command`" becomes "command: expected a list, got text".
+    """
+    match = _AT_PATH.fullmatch(message)
+    reason, path = (match["reason"], match["path"] or "$") if match else (message, "$")
     path = path.removeprefix("$").removeprefix(".")
     if unknown := _UNKNOWN_FIELD.fullmatch(reason):
-        field = _below(path, unknown["name"])
-        hint = spelling_hint(unknown["name"], _names_at(shape, path))
+        field = _child_path(path, unknown["name"])
+        hint = spelling_hint(unknown["name"], _field_names_at(body_type, path))
         return FieldError(f"unknown field {shown(field)}: {hint}", field)
     if missing := _MISSING_FIELD.fullmatch(reason):
-        field = _below(path, missing["name"])
+        field = _child_path(path, missing["name"])
         return FieldError(f"{field} is required", field)
     if path.endswith("[...]"):
         path = _key_with_wrong_value(path.removesuffix("[...]"), body)
-    elif wrong := _WRONG_CHOICE.fullmatch(reason):
-        kind = _type_at(shape, path)
-        if isinstance(kind, inspect.LiteralType):
-            choices = ", ".join(map(str, kind.values))
+    elif wrong := _INVALID_ENUM.fullmatch(reason):
+        type_info = _type_at(body_type, path)
+        if isinstance(type_info, inspect.LiteralType):
+            choices = ", ".join(map(str, type_info.values))
             return FieldError(f"{path}: {wrong['value']} is not one of {choices}", path)
-    reason = _TYPE.sub(_in_words, reason[:1].lower() + reason[1:])
+    reason = _TYPE.sub(_describe_types, reason[:1].lower() + reason[1:])
     return FieldError(f"{path or 'the body'}: {reason}", path)
 
 
-def _in_words(found: re.Match[str]) -> str:
-    return " or ".join(_WORDS.get(name, name) for name in found[1].split(" | "))
+def _describe_types(match: re.Match[str]) -> str:
+    return " or ".join(_TYPE_NAMES.get(name, name) for name in match[1].split(" | "))
 
 
-def _below(path: str, name: str) -> str:
+def _child_path(path: str, name: str) -> str:
     return f"{path}.{name}" if path else name
 
 
-def _names_at(shape: type[msgspec.Struct], path: str) -> Sequence[str]:
+def _field_names_at(body_type: type[msgspec.Struct], path: str) -> Sequence[str]:
     """Return the fields that an object at a path can have."""
-    kind = _type_at(shape, path)
-    return [one.encode_name for one in kind.fields] if isinstance(kind, inspect.StructType) else ()
+    type_info = _type_at(body_type, path)
+    return (
+        [field.encode_name for field in type_info.fields]
+        if isinstance(type_info, inspect.StructType)
+        else ()
+    )
 
 
-def _type_at(shape: type[msgspec.Struct], path: str) -> inspect.Type | None:
+def _type_at(body_type: type[msgspec.Struct], path: str) -> inspect.Type | None:
     """Return the type at a path like `env_vars.args[0]`."""
-    kind: inspect.Type | None = _type_of(shape)
-    for step in _STEP.findall(path):
-        if isinstance(kind, inspect.StructType):
-            kind = next((one.type for one in kind.fields if one.encode_name == step), None)
-        elif isinstance(kind, inspect.ListType | inspect.VarTupleType):
-            kind = kind.item_type
+    type_info: inspect.Type | None = _type_of(body_type)
+    for segment in _PATH_SEGMENT.findall(path):
+        if isinstance(type_info, inspect.StructType):
+            type_info = next(
+                (field.type for field in type_info.fields if field.encode_name == segment), None
+            )
+        elif isinstance(type_info, inspect.ListType | inspect.VarTupleType):
+            type_info = type_info.item_type
         else:
             return None
-    return kind
+    return type_info
 
 
 @cache
-def _type_of(shape: type[msgspec.Struct]) -> inspect.Type:
+def _type_of(body_type: type[msgspec.Struct]) -> inspect.Type:
     """Return the type of a body, which takes milliseconds to compute."""
-    return inspect.type_info(shape)
+    return inspect.type_info(body_type)
 
 
 def _key_with_wrong_value(path: str, body: bytes) -> str:
-    """Return the path of the map entry that is not a text. msgspec reports only the map."""
+    """Return the path of the map entry that is not a string. msgspec names only the map."""
     try:
         entries = msgspec.json.decode(body).get(path)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):

@@ -1,7 +1,7 @@
 """Cross-origin requests: which web pages may call the API (https://fetch.spec.whatwg.org/#http-cors-protocol).
 
-A browser asks before it sends a request that a plain link or form cannot send. The response to this
-preflight names the methods and headers that are allowed. An error in it names the setting that
+A browser sends a preflight before a request that a link or form could not send. The response to the
+preflight lists the allowed methods and headers. An error in it names the setting that
 allows the request; browsers show it to developers in their network panel.
 """
 
@@ -28,7 +28,7 @@ _NO_CONTENT, _BAD_REQUEST = 204, 400
 
 
 class Cors:
-    """The origins that may call, and the headers that they may send; `*` stands for any text."""
+    """The CORS policy: allowed origins and request headers. `*` is a wildcard."""
 
     def __init__(self, origins: tuple[str, ...], headers: tuple[str, ...]) -> None:
         self._is_any = "*" in origins
@@ -56,15 +56,15 @@ class Cors:
         """
         if self._origins is None or b"origin" not in headers:
             return None
-        wanted = headers.get(b"access-control-request-method")
-        if wanted is None:
+        method = headers.get(b"access-control-request-method")
+        if method is None:
             return None
         if not self.allows(headers[b"origin"]):
             origin = shown(headers[b"origin"].decode("latin-1"))
-            raise _refused(f"origin {origin} is not in api.rest.cors_origins", "Origin")
-        if wanted.decode("latin-1") not in _METHODS:
-            raise _refused(
-                f"method {shown(wanted.decode('latin-1'))} is not one of {', '.join(_METHODS)}",
+            raise _preflight_error(f"origin {origin} is not in api.rest.cors_origins", "Origin")
+        if method.decode("latin-1") not in _METHODS:
+            raise _preflight_error(
+                f"method {shown(method.decode('latin-1'))} is not one of {', '.join(_METHODS)}",
                 "Access-Control-Request-Method",
             )
         names = self._allowed_headers(headers.get(b"access-control-request-headers", b""))
@@ -79,7 +79,7 @@ class Cors:
         )
 
     def allows(self, origin: bytes) -> bool:
-        """Return whether pages of an origin may call."""
+        """Return whether an origin is allowed."""
         return self._is_any or (
             self._origins is not None
             and self._origins.fullmatch(origin.decode("latin-1")) is not None
@@ -90,13 +90,13 @@ class Cors:
         names = {name.strip().lower() for name in requested.decode("latin-1").split(",")} - {""}
         if "*" in self._headers:
             return sorted(names)
-        if refused := sorted(names - self._headers - _ALWAYS_ALLOWED):
-            raise _refused(
-                f"header {shown(refused[0])} is not in api.rest.cors_headers",
+        if forbidden := sorted(names - self._headers - _ALWAYS_ALLOWED):
+            raise _preflight_error(
+                f"header {shown(forbidden[0])} is not in api.rest.cors_headers",
                 "Access-Control-Request-Headers",
             )
         return sorted(self._headers)
 
 
-def _refused(reason: str, field: str) -> HttpError:
+def _preflight_error(reason: str, field: str) -> HttpError:
     return HttpError(_BAD_REQUEST, "invalid", f"web pages may not send this: {reason}", field=field)

@@ -28,13 +28,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestOptions:
-    """Address, certificate and limits.
+    """The listen address, certificate and limits of the REST server.
 
-    `timeout_s` limits the time to receive a request, and the time in which a client accepts no
-    bytes of a response; a watch with a reader never ends. `allowed_hosts` are accepted in `Host` in
+    `timeout_s` limits the time to receive a request, and the time for which a client may stall a
+    response; a watch whose client reads never ends. `allowed_hosts` are accepted in `Host` in
     addition to the listener's own names. `owner_socket` is the path of a Unix socket whose clients
-    may do everything. `token_header` is a header that can have the token instead of
-    `Authorization`, in lower case.
+    have all permissions. `token_header` is the lower-case name of a header that can carry the token
+    instead of `Authorization`.
     """
 
     listen: Address

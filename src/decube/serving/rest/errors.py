@@ -1,7 +1,7 @@
 """Errors over REST. Every error has the body `{"error": {"code", "message", "details"}}`.
 
-Errors of `decube.kit.errors` have the status in `ANSWERS`. Errors that only HTTP has (routes,
-methods, media types, bodies) are a `HttpError`. An internal error reveals only its request id.
+Errors of `decube.kit.errors` have the status in `ERROR_MAPPINGS`. Errors of HTTP itself (routes,
+methods, media types, bodies) are `HttpError`s. An internal error reveals only its request id.
 """
 
 from __future__ import annotations
@@ -37,19 +37,19 @@ _encode = msgspec.json.Encoder(enc_hook=str).encode
 REQUEST_ID_KEY = "decube.request_id"
 """Key of the request id in the state of the ASGI scope."""
 
-DENIAL_KEY = "decube.refusal"
-"""Key of the reason why a request was refused, for the audit log."""
+DENIAL_KEY = "decube.denial"
+"""Key of the reason why a request was denied, for the audit log."""
 
 RETRY_AFTER_DEFAULT_S = 1
 
 _UNAUTHENTICATED = 401
 _BAD_REQUEST, _NOT_FOUND, _METHOD_NOT_ALLOWED, _TOO_LARGE = 400, 404, 405, 413
 _TOO_MANY, _INTERNAL, _UNAVAILABLE = 429, 500, 503
-_CLIENT_GONE = "client disconnected prematurely"
+_CLIENT_DISCONNECTED = "client disconnected prematurely"
 
 
 class ErrorDetail(msgspec.Struct, frozen=True):
-    """An error. `details` contains facts for programs."""
+    """An error. `details` contains machine-readable fields."""
 
     code: str
     message: str
@@ -63,7 +63,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
 
 
 class HttpError(Exception):
-    """An error that only HTTP knows."""
+    """An error of the HTTP layer, such as an unsupported media type, with its status."""
 
     def __init__(self, status: int, code: str, message: str, **details: object) -> None:
         super().__init__(message)
@@ -79,7 +79,7 @@ def error_body(code: str, message: str, details: Mapping[str, object] | None = N
 
 
 def error_detail(error: DecubeError) -> ErrorDetail:
-    """Describe an error within a stream."""
+    """Convert an error for the last line of a stream."""
     return ErrorDetail(error.code, error.message, dict(error.details))
 
 
@@ -87,17 +87,17 @@ def error_response(error: Exception, body_bytes_max: int, request_id: str) -> Re
     """Return the response for any exception."""
     match error:
         case DecubeError():
-            return _kind_answer(error, request_id)
+            return _decube_error_response(error, request_id)
         case HttpError():
-            return _answer(error.status, error.code, error.message, error.details)
+            return _response(error.status, error.code, error.message, error.details)
         case HTTPException():
-            return _framework_answer(error, body_bytes_max, request_id)
+            return _litestar_error_response(error, body_bytes_max, request_id)
         case _:
-            return _defect_answer(error, request_id)
+            return _internal_error_response(error, request_id)
 
 
 def handler_error_response(scope: Scope, error: Exception, body_bytes_max: int) -> Response:
-    """Return the response for an exception of a handler, and keep a refusal for the audit log."""
+    """Return the response for an exception of a handler; record a denial for auditing."""
     state = scope["state"]
     if isinstance(error, Denied | Unauthenticated):
         state[DENIAL_KEY] = error.message
@@ -110,25 +110,25 @@ def exception_handler(body_bytes_max: int) -> Any:  # noqa: ANN401 - Litestar's 
     def handle(
         request: litestar.Request[Any, Any, Any], error: Exception
     ) -> litestar.Response[bytes]:
-        answer = handler_error_response(request.scope, error, body_bytes_max)
+        response = handler_error_response(request.scope, error, body_bytes_max)
         return litestar.Response(
-            answer.body,
-            status_code=answer.status,
+            response.body,
+            status_code=response.status,
             media_type="application/json",
             headers={
-                name.decode(): value.decode() for name, value in answer.headers if name != JSON[0]
+                name.decode(): value.decode() for name, value in response.headers if name != JSON[0]
             },
         )
 
     return handle
 
 
-def _kind_answer(error: DecubeError, request_id: str) -> Response:
+def _decube_error_response(error: DecubeError, request_id: str) -> Response:
     status = mapping_of(error).http_status
     if status == _INTERNAL:
         # Only internal errors need a traceback.
-        where = {"exc_info": error} if isinstance(error, Internal) else {"error": error.message}
-        _log.error("request failed", request_id=request_id, **where)
+        cause = {"exc_info": error} if isinstance(error, Internal) else {"error": error.message}
+        _log.error("request failed", request_id=request_id, **cause)
     headers: Headers = (JSON,)
     # Waiting does not help against a full quota.
     if status in (_TOO_MANY, _UNAVAILABLE) and error.details.get("reason") != QUOTA:
@@ -137,12 +137,12 @@ def _kind_answer(error: DecubeError, request_id: str) -> Response:
         headers = (JSON, (b"retry-after", b"%d" % wait_s))
     elif status == _UNAUTHENTICATED:
         headers = (JSON, (b"www-authenticate", b'Bearer realm="DeCube"'))
-    return _answer(status, error.code, error.message, error.details, headers)
+    return _response(status, error.code, error.message, error.details, headers)
 
 
-def _defect_answer(error: Exception, request_id: str) -> Response:
+def _internal_error_response(error: Exception, request_id: str) -> Response:
     _log.error("request failed", request_id=request_id, exc_info=error)
-    return _answer(
+    return _response(
         _INTERNAL,
         "internal",
         "internal error: the server's log has the cause under this request id",
@@ -150,17 +150,19 @@ def _defect_answer(error: Exception, request_id: str) -> Response:
     )
 
 
-def _framework_answer(error: HTTPException, body_bytes_max: int, request_id: str) -> Response:
-    """Return the response for an error of the framework."""
+def _litestar_error_response(
+    error: HTTPException, body_bytes_max: int, request_id: str
+) -> Response:
+    """Translate an error of Litestar's routing or body limit."""
     match error.status_code:
         case 404:
-            return _answer(
+            return _response(
                 _NOT_FOUND, "unknown_route", "there is no such route: see /docs or /openapi.json"
             )
         case 405:
-            # The framework does not know that HEAD works wherever GET does.
+            # Litestar does not know that HEAD works wherever GET does.
             allowed = (error.headers or {}).get("allow", "").replace("GET", "GET, HEAD")
-            return _answer(
+            return _response(
                 _METHOD_NOT_ALLOWED,
                 "method_not_allowed",
                 f"this route supports only {allowed}",
@@ -168,22 +170,22 @@ def _framework_answer(error: HTTPException, body_bytes_max: int, request_id: str
                 (JSON, (b"allow", allowed.encode())),
             )
         case 413:
-            return _answer(
+            return _response(
                 _TOO_LARGE,
                 "too_large",
                 f"the body has more than {body_bytes_max} bytes",
                 {"limit_bytes": body_bytes_max},
             )
         case status if status < _INTERNAL:
-            return _answer(status, "invalid", error.detail)
-        case _ if error.detail == _CLIENT_GONE:
-            # The framework reports a 500, which would count as an error of the server.
-            return _answer(_BAD_REQUEST, "invalid", "the client disconnected within its request")
+            return _response(status, "invalid", error.detail)
+        case _ if error.detail == _CLIENT_DISCONNECTED:
+            # Litestar reports a 500, which would count as an error of the server.
+            return _response(_BAD_REQUEST, "invalid", "the client disconnected within its request")
         case _:
-            return _defect_answer(error, request_id)
+            return _internal_error_response(error, request_id)
 
 
-def _answer(
+def _response(
     status: int,
     code: str,
     message: str,

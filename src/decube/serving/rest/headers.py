@@ -1,4 +1,4 @@
-"""Header fields of a request, read once."""
+"""Request headers: parsed once for each request, and content negotiation with `Accept`."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ HEADERS_KEY: Final = "decube.headers"
 """Key of the header fields in the state of the ASGI scope."""
 
 _BAD_REQUEST: Final = 400
-_SINGLE: Final = frozenset({b"host", b"content-type", b"authorization", b"origin"})
+_SINGLETON_FIELDS: Final = frozenset({b"host", b"content-type", b"authorization", b"origin"})
 """Fields whose value is not a list. Two lines of one of them contradict each other."""
 
 
 def join_repeated(lines: list[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
-    """Return the value of each field, by its name in lower case, when a name has several lines.
+    """Merge repeated header lines into one value for each lower-case name.
 
     Several lines of a field mean the same as one line with their values as a list (RFC 9110, 5.3).
     Raises `HttpError` if the field is not a list.
@@ -29,10 +29,13 @@ def join_repeated(lines: list[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
     for name, value in lines:
         if name not in fields:
             fields[name] = value
-        elif name in _SINGLE:
-            text = name.decode("latin-1")
+        elif name in _SINGLETON_FIELDS:
+            decoded_name = name.decode("latin-1")
             raise HttpError(
-                _BAD_REQUEST, "invalid", f"header {text} is given twice: send one", field=text
+                _BAD_REQUEST,
+                "invalid",
+                f"header {decoded_name} is given twice: send one",
+                field=decoded_name,
             )
         else:
             fields[name] += b", " + value
@@ -40,12 +43,9 @@ def join_repeated(lines: list[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
 
 
 def headers_of(scope: Scope) -> Mapping[bytes, bytes]:
-    """Return the header fields that `front` has read."""
+    """Return the request headers, by lower-case name."""
     headers: Mapping[bytes, bytes] = scope["state"][HEADERS_KEY]
     return headers
-
-
-# MERGED Chooses the format of a response by the `Accept` header (RFC 9110, 12.5.1).
 
 
 def prefers_html(headers: Mapping[bytes, bytes]) -> bool:
@@ -55,19 +55,19 @@ def prefers_html(headers: Mapping[bytes, bytes]) -> bool:
 
 
 def _quality(accept: str, media_type: str) -> float:
-    """Return the weight of the most specific range that contains a media type, 0 for none."""
+    """Return the `q` of the most specific media range that matches, or 0 (RFC 9110, 12.5.1)."""
     ranges = ("*/*", f"{media_type.partition('/')[0]}/*", media_type)
-    found = (-1, 0.0)
+    best = (-1, 0.0)
     for element in accept.split(","):
         name, *parameters = (part.strip() for part in element.split(";"))
         if name in ranges:
-            found = max(found, (ranges.index(name), _weight(parameters)))
-    return found[1]
+            best = max(best, (ranges.index(name), _weight(parameters)))
+    return best[1]
 
 
 def _weight(parameters: list[str]) -> float:
-    text = next((each[2:] for each in parameters if each.startswith("q=")), "1")
+    quality = next((parameter[2:] for parameter in parameters if parameter.startswith("q=")), "1")
     try:
-        return float(text)
+        return float(quality)
     except ValueError:
         return 0.0

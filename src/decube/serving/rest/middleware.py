@@ -1,12 +1,12 @@
-"""The outermost ASGI layer, which every request passes before the framework.
+"""The outermost ASGI layer, which every request passes before Litestar.
 
-* The request id of every response: a well-formed `X-Request-ID` of the client, else a new one.
-* The user, while access control is on (see `access`).
-* The header fields, read once; the `Host` field (see `hosts`).
-* Preflight requests and the headers for web pages of other origins (see `cors`).
-* Conditions of a GET (see `conditions`), and `OPTIONS *`.
-* Metrics: requests by method, route and status, and their duration. A watch counts as a request
-  without a duration.
+It handles:
+
+* the request id: a well-formed `X-Request-ID` of the client, or else a new one
+* header parsing, and validation of `Host`
+* authentication, while access control is on, and the audit entry
+* CORS, preconditions of a GET, and `OPTIONS *`
+* metrics: requests by method, route and status, and their duration, except for watches
 """
 
 from __future__ import annotations
@@ -55,26 +55,35 @@ _REQUEST_ID: Final = re.compile(rb"[A-Za-z0-9._~+/=-]{1,128}")
 _ALL_METHODS: Final = (b"allow", b"GET, HEAD, POST, PUT, DELETE, OPTIONS")
 _NO_CONTENT: Final = 204
 _INTERNAL_ERROR: Final = 500
+_ACCEPTED_MAX: Final = 256
+_BAD_REQUEST, _MISDIRECTED_REQUEST = 400, 421
+_HOST: Final = re.compile(rb"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+;=%-]*)(:[0-9]*)?")
+_METHODS = frozenset({"GET", "POST", "PUT", "DELETE", "OPTIONS", "HEAD", "PATCH"})
+_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
+_NO_ROUTE = "none"
+
+# The creation time of each series would double the size of /metrics.
+disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
 class RestMiddleware:
-    """The application that uvicorn runs."""
+    """The ASGI application that uvicorn runs. It wraps Litestar and the mounted applications."""
 
     def __init__(
         self,
         app: Litestar,
-        direct: FastPath,
+        fast_path: FastPath,
         mounts: Mapping[str, ASGIApp],
         dependencies: RestDependencies,
     ) -> None:
         options = dependencies.options
         self._app = app
-        self._direct = direct
+        self._fast_path = fast_path
         self._mounts = mounts
         self._web_sessions = dependencies.web_sessions
         self._clock = dependencies.clock
         self._ids = dependencies.ids
-        self._hosts = HostCheck(options)
+        self._hosts = HostValidator(options)
         self._cors = Cors(options.cors_origins, options.cors_headers)
         self._metrics = RestMetrics(dependencies.metrics)
         self._body_bytes_max = options.body_bytes_max
@@ -88,7 +97,7 @@ class RestMiddleware:
             # watch ends where its stream would start.
             scope = {**scope, "method": "GET"}
             receive = _disconnected
-        began_s = self._clock.monotonic_s()
+        started_s = self._clock.monotonic_s()
         lines = list(scope["headers"])
         headers = dict(lines)
         request_id = headers.get(b"x-request-id", b"")
@@ -96,42 +105,46 @@ class RestMiddleware:
             request_id = self._ids.request_id().encode()
         scope["state"][REQUEST_ID_KEY] = request_id.decode()
         cors = self._cors.headers_for(headers.get(b"origin"))
-        exchange = _Exchange(send, ((b"x-request-id", request_id), *cors), self._access, scope)
-        send = exchange.send
+        recorder = _ResponseRecorder(
+            send, ((b"x-request-id", request_id), *cors), self._access, scope
+        )
+        send = recorder.send
         try:
             if len(headers) != len(lines):
                 headers = join_repeated(lines)
             if token := headers.get(self._token_header):
                 headers.setdefault(b"authorization", b"Bearer " + token)
             scope["state"][HEADERS_KEY] = headers
-            self._hosts.check(headers.get(b"host"), scope["http_version"])
-            scope = exchange.scope = await self._as_user_of_page(scope, headers)
-            exchange.use_socket_of_page(self._cors)
-            if (mounted := self._mounted(scope)) is not None:
-                exchange.is_mounted = True
-                await mounted(scope, receive, exchange.pass_on)
+            self._hosts.validate(headers.get(b"host"), scope["http_version"])
+            scope = recorder.scope = await self._resolve_web_session(scope, headers)
+            recorder.use_websocket_if_requested(self._cors)
+            if (mounted := self._mounted_app(scope)) is not None:
+                recorder.is_mounted = True
+                await mounted(scope, receive, recorder.send_from_mount)
                 return
-            await self._access.identify(scope, headers)
-            app: ASGIApp = self._direct.find(scope, headers) or self._app
+            await self._access.authenticate(scope, headers)
+            app: ASGIApp = self._fast_path.find(scope, headers) or self._app
             if scope["method"] == "OPTIONS":
-                app = self._options_answer(scope["path"], headers) or app
+                app = self._options_response(scope["path"], headers) or app
             elif scope["method"] == "GET" and (IF_NONE_MATCH in headers or IF_MATCH in headers):
                 send = ConditionalRead(scope, receive, send).send
             await app(scope, receive, send)
         except (HttpError, DecubeError) as error:
-            # Raised above, before the response: the application answers its own.
-            answer = error_response(error, self._body_bytes_max, request_id.decode())
-            await answer(scope, receive, exchange.send)
+            # Raised above, before the response: the application handles its own errors.
+            response = error_response(error, self._body_bytes_max, request_id.decode())
+            await response(scope, receive, recorder.send)
         finally:
             # A mounted application has its own metrics and audit entries.
-            if not exchange.is_mounted:
-                duration_s = self._clock.monotonic_s() - began_s
-                counted_s = None if exchange.is_stream else duration_s
-                self._metrics.count(scope, exchange.status, counted_s)
-                self._access.record(scope, exchange.status, duration_s, exchange.body)
+            if not recorder.is_mounted:
+                duration_s = self._clock.monotonic_s() - started_s
+                observed_s = None if recorder.is_stream else duration_s
+                self._metrics.count(scope, recorder.status, observed_s)
+                self._access.record(scope, recorder.status, duration_s, recorder.body)
 
-    async def _as_user_of_page(self, scope: HTTPScope, headers: dict[bytes, bytes]) -> HTTPScope:
-        """Replace the token of a web page by the credential that it stands for."""
+    async def _resolve_web_session(
+        self, scope: HTTPScope, headers: dict[bytes, bytes]
+    ) -> HTTPScope:
+        """Replace a web session token by the credential with which the user signed in."""
         if is_websocket(scope):
             check_origin(headers.get(b"origin"), headers.get(b"host", b""), self._cors)
             move_headers_from_subprotocols(headers)
@@ -145,8 +158,8 @@ class RestMiddleware:
             headers[b"authorization"] = credential.authorization
         return {**with_peer_identity(scope, credential.facts), "headers": list(headers.items())}
 
-    def _mounted(self, scope: HTTPScope) -> ASGIApp | None:
-        """Return the application of a part that serves all paths below a prefix."""
+    def _mounted_app(self, scope: HTTPScope) -> ASGIApp | None:
+        """Return the application mounted at the path's prefix, and strip that prefix."""
         prefix = "/" + scope["path"][1:].partition("/")[0]
         app = self._mounts.get(prefix)
         if app is None:
@@ -155,29 +168,29 @@ class RestMiddleware:
         scope["raw_path"] = scope["raw_path"].removeprefix(prefix.encode())
         return app
 
-    def _options_answer(self, path: str, headers: Mapping[bytes, bytes]) -> Response | None:
+    def _options_response(self, path: str, headers: Mapping[bytes, bytes]) -> Response | None:
         """Return the response to a preflight or `OPTIONS *`, or None. Raises `HttpError`."""
-        answer = self._cors.preflight(headers)
-        if answer is None and path == "*":
+        response = self._cors.preflight(headers)
+        if response is None and path == "*":
             return Response(_NO_CONTENT, b"", (_ALL_METHODS,))
-        return answer
+        return response
 
 
 async def _disconnected() -> HTTPDisconnectEvent:
     return {"type": "http.disconnect"}
 
 
-class _Exchange:
-    """Adds headers to a response, above all its request id, and keeps its status and body.
+class _ResponseRecorder:
+    """Wraps `send`: adds the common headers, and records status and body for the audit log.
 
-    A stream has an audit entry at its start, too. When its user may not read it any more, it sends
-    only its last line, which says why.
+    A stream gets an audit entry at its start too. Once its user loses access, it sends only one
+    last line with the reason.
     """
 
     __slots__ = (
         "_access",
         "_headers",
-        "_is_refused",
+        "_is_revoked",
         "_send",
         "body",
         "is_mounted",
@@ -192,14 +205,14 @@ class _Exchange:
         self._access = access
         self.scope = scope
         self.is_mounted = False
-        self._is_refused = False
+        self._is_revoked = False
         self.status = _INTERNAL_ERROR
         self.body = b""
         self.is_stream = False
 
-    def use_socket_of_page(self, cors: Cors) -> None:
-        """Send a stream as messages of a WebSocket, if a page asks for it."""
-        if StreamSocket.is_wanted(self.scope):
+    def use_websocket_if_requested(self, cors: Cors) -> None:
+        """Send the response as WebSocket messages, if the client requests `decube.stream`."""
+        if StreamSocket.is_requested(self.scope):
             self._send = StreamSocket(self.scope, self._send, cors).send
 
     async def send(self, message: Message) -> None:
@@ -214,41 +227,34 @@ class _Exchange:
             if not self.is_stream:
                 self.body = b"" if message.get("more_body") else message["body"]
             if message.get("more_body"):
-                # Downloads are checked too. A revoked stream sends an empty piece for this check.
+                # Downloads are checked too. A revoked stream sends an empty chunk for this check.
                 await self._recheck()
         await self._send(message)
 
-    async def pass_on(self, message: Message) -> None:
+    async def send_from_mount(self, message: Message) -> None:
         """Send a message of a mounted application, with the headers of all responses."""
         if message["type"] == "http.response.start":
             message["headers"] = [*message["headers"], *self._headers]
         await self._send(message)
 
     async def _recheck(self) -> None:
-        if self._is_refused:
+        if self._is_revoked:
             return
         try:
             await self._access.recheck(self.scope)
         except DecubeError:
-            self._is_refused = True
+            self._is_revoked = True
             raise
 
 
-# MERGED Checks the `Host` header.
-# MERGED
-# MERGED HTTP/1.1 requires exactly one (RFC 9112, 3.2). On a loopback listener it must also be a name of
-# MERGED loopback. A web page can let its own name resolve to 127.0.0.1 (DNS rebinding). For the browser, an
-# MERGED API there is then the page's own site, which it may read and write. The browser still sends the
-# MERGED page's name as `Host`. Other listeners accept all names, because they can have names that only their
-# MERGED operator knows.
+class HostValidator:
+    """Validates the `Host` header, and caches accepted values.
 
-_ACCEPTED_MAX: Final = 256
-_BAD_REQUEST, _MISDIRECTED_REQUEST = 400, 421
-_HOST: Final = re.compile(rb"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+;=%-]*)(:[0-9]*)?")
-
-
-class HostCheck:
-    """Remembers some accepted values, so that a check is one look-up."""
+    HTTP/1.1 requires exactly one (RFC 9112, 3.2). On a loopback listener it must also be a loopback
+    name, against DNS rebinding: a web page can let its own name resolve to 127.0.0.1, so that the
+    browser treats this API as the page's origin, but `Host` still has the page's name. Other
+    listeners accept all hosts, because only the operator knows their names.
+    """
 
     def __init__(self, options: RestOptions) -> None:
         self._is_loopback = options.listen.is_loopback
@@ -259,7 +265,7 @@ class HostCheck:
         }
         self._accepted: set[bytes] = set()
 
-    def check(self, host: bytes | None, http_version: str) -> None:
+    def validate(self, host: bytes | None, http_version: str) -> None:
         """Raise `HttpError` for a missing, malformed or foreign host."""
         if host in self._accepted:
             return
@@ -267,21 +273,25 @@ class HostCheck:
             if http_version == "1.0":
                 return
             raise HttpError(_BAD_REQUEST, "invalid", "header host is missing", field="host")
-        text = host.decode("latin-1")
+        decoded = host.decode("latin-1")
         if not _HOST.fullmatch(host):
-            message = f"header host {shown(text)} is not a host with an optional port"
+            message = f"header host {shown(decoded)} is not a host with an optional port"
             raise HttpError(_BAD_REQUEST, "invalid", message, field="host")
-        if self._is_loopback and host and not self._is_own(_without_port(text).lower()):
+        if (
+            self._is_loopback
+            and host
+            and not self._is_loopback_name(_without_port(decoded).lower())
+        ):
             raise HttpError(
                 _MISDIRECTED_REQUEST,
                 "wrong_host",
-                f"host {shown(text)} is not a name of this API: a listener on loopback accepts "
+                f"host {shown(decoded)} is not a name of this API: a listener on loopback accepts "
                 "localhost, loopback addresses and the names in api.rest.allowed_hosts",
             )
         if len(self._accepted) < _ACCEPTED_MAX:
             self._accepted.add(host)
 
-    def _is_own(self, name: str) -> bool:
+    def _is_loopback_name(self, name: str) -> bool:
         return name in self._names or name.endswith(".localhost") or Address(name, 0).is_loopback
 
 
@@ -291,27 +301,17 @@ def _without_port(host: str) -> str:
     return host.rpartition(":")[0] if host.count(":") == 1 else host
 
 
-# MERGED Metrics of the REST API. Every label has a limited set of values.
-
-_METHODS = frozenset({"GET", "POST", "PUT", "DELETE", "OPTIONS", "HEAD", "PATCH"})
-_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
-_NO_ROUTE = "none"
-
-# The creation time of each series would double the size of the page.
-disable_created_metrics()  # type: ignore[no-untyped-call]
-
-
 class RestMetrics:
-    """Counts requests. It keeps labelled metrics, because a look-up takes longer than counting."""
+    """Request counts and durations. Labelled children are cached, because a lookup is slow."""
 
     def __init__(self, registry: CollectorRegistry) -> None:
         labels = ("status", "method", "route")
         self._requests = Counter(
-            "decube_http_requests", "Requests answered", labels, registry=registry
+            "decube_http_requests", "Completed requests", labels, registry=registry
         )
         self._durations = Histogram(
             "decube_http_request_duration_seconds",
-            "Time from a request's headers to the end of its answer, watches left out",
+            "Time from a request's headers to the end of its response, watches left out",
             ("method", "route"),
             registry=registry,
             buckets=_BUCKETS_S,
@@ -322,7 +322,7 @@ class RestMetrics:
     def count(self, scope: HTTPScope, status: int, duration_s: float | None) -> None:
         """Count one request, and its duration if there is one."""
         method = scope["method"]
-        # The framework adds the template of the route, like "/api/v1/pods/{name}".
+        # Litestar adds the template of the route, like "/api/v1/pods/{name}".
         route = scope.get("path_template") or _NO_ROUTE
         counter = self._counters.get((status, method, route))
         if counter is None:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 PERMISSION: Final = "permission"
 """The option of a handler that has its `RoutePermission`."""
-Place = Literal["", "query", "body", "path"]
+NamespaceSource = Literal["", "query", "body", "path"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class RoutePermission:
 
     permission: Permission
     name: str = ""
-    namespace: Place = ""
+    namespace: NamespaceSource = ""
     can_watch: bool = False
 
 
@@ -53,7 +53,7 @@ def needs(  # noqa: PLR0913 - it declares a whole permission
     *,
     group: str = GROUP,
     name: str = "",
-    namespace: Place = "",
+    namespace: NamespaceSource = "",
     can_watch: bool = False,
 ) -> dict[str, RoutePermission]:
     """Return the option for a handler."""
@@ -65,38 +65,38 @@ PUBLIC_ROUTE: Final = {PERMISSION: RoutePermission(PUBLIC)}
 """The option for a route that everybody may use, also while access control is on."""
 
 
-class _Placed(msgspec.Struct):
+class _NamespaceField(msgspec.Struct):
     namespace: str = ""
 
 
-_placed = msgspec.json.Decoder(_Placed)
+_namespace_decoder = msgspec.json.Decoder(_NamespaceField)
 
 
-async def attributes_of(declared: RoutePermission, request: Request[Any, Any, Any]) -> Attributes:
-    """Return what a request wants to do."""
-    permission = declared.permission
+async def attributes_of(required: RoutePermission, request: Request[Any, Any, Any]) -> Attributes:
+    """Return the authorization attributes of a request: permission, namespace and name."""
+    permission = required.permission
     query: dict[str, list[str]] = {}
-    text = request.scope["query_string"]
-    if text and (declared.can_watch or declared.namespace == "query"):
-        query = parse_qs(text.decode("latin-1"))
-    if declared.can_watch and "watch" in query and not is_false(query["watch"][-1]):
+    query_string = request.scope["query_string"]
+    if query_string and (required.can_watch or required.namespace == "query"):
+        query = parse_qs(query_string.decode("latin-1"))
+    if required.can_watch and "watch" in query and not is_false(query["watch"][-1]):
         permission = msgspec.structs.replace(permission, verb="watch")
     namespace = ""
-    if declared.namespace:
-        given = query.get("namespace", [""])[-1].strip()
-        if declared.namespace == "body":
-            given = await _namespace_in_body(request)
-        elif declared.namespace == "path":
-            given = str(request.path_params["namespace"])
-        namespace = namespace_wanted(given)
-    name = str(request.path_params[declared.name]) if declared.name else ""
+    if required.namespace:
+        requested = query.get("namespace", [""])[-1].strip()
+        if required.namespace == "body":
+            requested = await _namespace_in_body(request)
+        elif required.namespace == "path":
+            requested = str(request.path_params["namespace"])
+        namespace = namespace_wanted(requested)
+    name = str(request.path_params[required.name]) if required.name else ""
     return Attributes(permission, namespace, name)
 
 
 async def _namespace_in_body(request: Request[Any, Any, Any]) -> str:
-    """Return the namespace of a new object. The handler refuses a body that is not valid."""
+    """Return the namespace of a new object. The handler rejects an invalid body."""
     content_type = headers_of(request.scope).get(b"content-type", b"").decode("latin-1")
     try:
-        return _placed.decode(to_utf8(await request.body(), content_type)).namespace
+        return _namespace_decoder.decode(to_utf8(await request.body(), content_type)).namespace
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return ""

@@ -1,12 +1,13 @@
-"""Conditional requests: `If-Match` and `If-None-Match` (RFC 9110, section 13).
+"""Conditional requests: `If-Match`, `If-None-Match` (RFC 9110, section 13) and `resource_version`.
 
-A response with an `ETag` to a GET is checked here: 412 if `If-Match` names other tags, then 304 if
-`If-None-Match` names this one. Writes are checked by their handlers, which declare it with
-`CHECKS_CONDITIONS`, because the check and the write must be one step. Other writes with a condition
-that cannot hold are refused. Dates are ignored: no resource has a modification date.
+The ETag of an object is its resource version. For a GET, `ConditionalRead` replaces the response:
+412 if `If-Match` lists other tags, then 304 if `If-None-Match` lists this one. A write route
+declares `conditional` and uses `WriteCondition`, because check and write must be atomic. On other
+write routes, a precondition that cannot hold is rejected. Dates are ignored: no resource has a
+modification date.
 
-Proxies that compress a response mark its tag: nginx sends `W/"12"`, Apache and Caddy send
-`"12-gzip"`. The tag names a version of the object, not its encoding, so that both match `"12"`.
+Proxies that compress a response alter its tag: nginx sends `W/"12"`, Apache and Caddy send
+`"12-gzip"`. The tag identifies a version of the object, not its encoding, so both match `"12"`.
 """
 
 from __future__ import annotations
@@ -48,10 +49,13 @@ _ENCODING: Final = re.compile(r"-(gzip|br|zstd|deflate)\Z")
 _KEPT_WHEN_NOT_MODIFIED: Final = frozenset(
     {b"etag", b"cache-control", b"content-location", b"expires", b"vary"}
 )
+Result = TypeVar("Result")
+_ABSENT = "0"
+"""A version that no stored object has."""
 
 
 class ETags:
-    """The value of `If-Match` or `If-None-Match`: some tags, or any."""
+    """The value of `If-Match` or `If-None-Match`: a set of ETags, or `*`."""
 
     __slots__ = ("is_any", "values")
 
@@ -61,7 +65,7 @@ class ETags:
         self.values = frozenset[str]() if self.is_any else _read_tags(field, value)
 
     def match(self, tag: str) -> bool:
-        """Return whether a tag, without quotes, is one of these."""
+        """Return whether an unquoted ETag matches."""
         return self.is_any or tag in self.values
 
 
@@ -94,8 +98,8 @@ def _malformed(field: bytes, value: bytes) -> HttpError:
     return HttpError(_BAD_REQUEST, "invalid", message, field=name)
 
 
-def refuse_unchecked(request: Request[Any, Any, Any]) -> None:
-    """Refuse a write under a condition that its handler does not check. Raises `HttpError`."""
+def reject_unsupported_preconditions(request: Request[Any, Any, Any]) -> None:
+    """Reject a write whose route cannot evaluate its precondition. Raises `HttpError`."""
     headers = headers_of(request.scope)
     method = request.scope["method"]
     if method in ("GET", "OPTIONS") or request.route_handler.opt.get(CHECKS_CONDITIONS):
@@ -121,17 +125,17 @@ class ConditionalRead:
         """Read the conditions. Raises `HttpError`."""
         headers = headers_of(scope)
         self._expected = read_tags(headers, IF_MATCH)
-        self._known = read_tags(headers, IF_NONE_MATCH)
+        self._cached = read_tags(headers, IF_NONE_MATCH)
         self._scope, self._receive, self._send = scope, receive, send
         self._is_replaced = False
 
     async def send(self, message: Message) -> None:
         """Send a message of the response, unless another response replaces it."""
         if message["type"] == "http.response.start" and message["status"] == _OK:
-            answer = self._replacement(cast("Any", message)["headers"])
-            if answer is not None:
+            response = self._replacement(cast("Any", message)["headers"])
+            if response is not None:
                 self._is_replaced = True
-                await answer(self._scope, self._receive, self._send)
+                await response(self._scope, self._receive, self._send)
         if not self._is_replaced:
             await self._send(message)
 
@@ -143,27 +147,20 @@ class ConditionalRead:
         if self._expected is not None and not self._expected.match(tag):
             text = f"the ETag is {etag.decode('latin-1')}, which If-Match does not name"
             return Response(_PRECONDITION_FAILED, error_body("precondition_failed", text))
-        if self._known is not None and self._known.match(tag):
+        if self._cached is not None and self._cached.match(tag):
             kept = [header for header in headers if header[0] in _KEPT_WHEN_NOT_MODIFIED]
             return Response(_NOT_MODIFIED, b"", kept)
         return None
 
 
-# MERGED Writes of objects under conditions: `If-Match`, `If-None-Match` and `resource_version`.
-# MERGED
-# MERGED The ETag of an object is its resource version. The store compares one version in the transaction
-# MERGED that writes. Any other condition is checked against the current version, and the write happens only
-# MERGED at that version. If another writer is faster, the check is repeated.
-
-Result = TypeVar("Result")
-
-_ABSENT = "0"
-"""A version that no stored object has."""
-
-
 @dataclass(frozen=True, slots=True)
 class WriteCondition:
-    """The versions at which a write may happen, and those at which it must not."""
+    """The resource versions that a write requires, and those that it excludes.
+
+    The store compares a single version within the write's transaction. Any other condition is
+    evaluated against the current version, and the write is conditional on that version. After a
+    conflict, the evaluation is repeated.
+    """
 
     expected: frozenset[str] | None
     excluded: ETags | None
@@ -174,7 +171,7 @@ class WriteCondition:
         read: Callable[[], Awaitable[Resource]],
         write: Callable[[str], Awaitable[Result]],
     ) -> Result:
-        """Write if the condition holds. `write` accepts the only version to change, "" for any.
+        """Write if the condition holds. `write` receives the required version, "" for any.
 
         `read` returns the current object or raises `NotFound`. This raises `Conflict` for
         `expected` and `HttpError` (412) for `excluded`.
@@ -182,7 +179,7 @@ class WriteCondition:
         if self.excluded is None and (self.expected is None or len(self.expected) == 1):
             return await write("".join(self.expected or ()))
         for _ in range(ATTEMPTS_MAX):
-            current = await _version(read)
+            current = await _current_version(read)
             if self.expected is not None and current not in (*self.expected, _ABSENT):
                 return await write(max(self.expected, key=int))
             if self.excluded is not None and current != _ABSENT and self.excluded.match(current):
@@ -200,7 +197,7 @@ class WriteCondition:
 
 
 def read_condition(scope: Scope, *versions: str) -> WriteCondition:
-    """Read the condition of a request; `versions` are those in its query and body, "" for none."""
+    """Parse the preconditions of a request. `versions` come from its query and body."""
     headers = headers_of(scope)
     tags = read_tags(headers, IF_MATCH)
     expected = None
@@ -208,16 +205,18 @@ def read_condition(scope: Scope, *versions: str) -> WriteCondition:
         expected = frozenset(tag for tag in tags.values if tag.isascii() and tag.isdigit())
         if not expected:
             raise Invalid('If-Match has no ETag of an object, like "12"', field="If-Match")
-    named = frozenset(str(parse_resource_version(version)) for version in versions if version)
-    if len(named) > 1 or (expected is not None and not named <= expected):
-        differing = ", ".join(sorted(named | (expected or frozenset())))
+    given_versions = frozenset(
+        str(parse_resource_version(version)) for version in versions if version
+    )
+    if len(given_versions) > 1 or (expected is not None and not given_versions <= expected):
+        differing = ", ".join(sorted(given_versions | (expected or frozenset())))
         raise Invalid(
             f"resource_version and If-Match differ: {differing}", field="resource_version"
         )
-    return WriteCondition(named or expected, read_tags(headers, IF_NONE_MATCH))
+    return WriteCondition(given_versions or expected, read_tags(headers, IF_NONE_MATCH))
 
 
-async def _version(read: Callable[[], Awaitable[Resource]]) -> str:
+async def _current_version(read: Callable[[], Awaitable[Resource]]) -> str:
     try:
         return str((await read()).metadata.resource_version)
     except NotFound:

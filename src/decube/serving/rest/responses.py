@@ -20,7 +20,7 @@ Headers = Iterable[Header]
 JSON = (b"content-type", b"application/json")
 NDJSON = (b"content-type", b"application/x-ndjson")
 STREAMED = (b"x-accel-buffering", b"no")
-"""Marks an endless response: for nginx, and for access control, which checks each of its pieces."""
+"""Marks an endless response: for nginx, and for access control, which checks each of its chunks."""
 _encode = msgspec.json.Encoder().encode
 
 
@@ -29,7 +29,7 @@ _WITHOUT_LENGTH: Final = (204, 304)
 
 
 class Response:
-    """A complete response."""
+    """A response whose whole body is in memory."""
 
     __slots__ = ("body", "headers", "status")
 
@@ -39,7 +39,7 @@ class Response:
         self.headers = headers
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002
-        """Send it."""
+        """Send the response."""
         headers = list(self.headers)
         if self.status not in _WITHOUT_LENGTH:
             headers.append((b"content-length", b"%d" % len(self.body)))
@@ -48,11 +48,11 @@ class Response:
 
 
 def json_response(status: int, content: msgspec.Struct, *headers: Header) -> Response:
-    """Return a JSON response. It ends with a newline, for shell prompts."""
+    """Return a JSON response. It ends with a newline, for the shell prompt after curl."""
     return Response(status, _encode(content) + b"\n", (JSON, *headers))
 
 
 class Deleted(msgspec.Struct, frozen=True):
-    """Whether the object existed."""
+    """The response to a deletion: whether the object existed."""
 
     deleted: bool

@@ -29,27 +29,27 @@ def no_rules(schemas: dict[str, Schema], annotations: Schema) -> None:
 
 
 async def always_allowed(_: Scope) -> None:
-    """Allow a request to continue, as without access control."""
+    """Accept any request; the default without access control."""
 
 
-def never_refused(_: Scope) -> Revocation:
-    """Return a future for a stream that access control does not end."""
+def never_revoked(_: Scope) -> Revocation:
+    """Return a revocation that never resolves; the default without access control."""
     return asyncio.get_running_loop().create_future()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestStreams:
-    """Settings of endless responses: when they end, and the interval of bookmarks.
+    """What long-running responses need: the signals that end them, and the bookmark interval.
 
-    Handlers that wait call `recheck` before they answer. It raises `Unauthenticated` or `Denied` if
-    the user may not do this any more. The pieces of an endless response need no such call, but it
-    also waits for its `revocation_of`; see `serving.open_streams`.
+    A handler that has waited calls `recheck` before it responds, which raises `Unauthenticated` or
+    `Denied` if the user has lost access. Chunks of a stream are rechecked automatically, but an
+    idle stream must also await `revocation_of`; see `serving.open_streams`.
     """
 
     drain: Drain
     bookmark_interval_s: float
     recheck: Callable[[Scope], Awaitable[None]] = always_allowed
-    revocation_of: Callable[[Scope], Revocation] = never_refused
+    revocation_of: Callable[[Scope], Revocation] = never_revoked
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,6 +1,6 @@
 """The REST server: its application, its streams, and its listener.
 
-A stop ends the watches, whose clients resume by resource version, and refuses new connections. Then
+A stop ends the watches, whose clients resume by resource version, and accepts no connections. Then
 it waits for running requests, and closes the remaining connections after a time limit.
 """
 
@@ -25,18 +25,18 @@ if TYPE_CHECKING:
 
 
 class RestServer:
-    """The REST listener. `start`, then `stop` once; both on the same event loop."""
+    """The REST server. Call `start`, then `stop` once, both on the same event loop."""
 
     def __init__(self, dependencies: RestDependencies) -> None:
         self._dependencies = dependencies
         self._drain = Drain()
         self._listener: HttpListener | None = None
-        self._checking: asyncio.Task[None] | None = None
+        self._revalidation: asyncio.Task[None] | None = None
         self._address = dependencies.options.listen
 
     @property
     def address(self) -> Address:
-        """The address of the listener. After the start it has the actual port."""
+        """The listen address. After `start` it has the actual port."""
         return self._address
 
     async def start(self) -> Address:
@@ -50,7 +50,9 @@ class RestServer:
             recheck=access.recheck,
             revocation_of=lambda scope: open_streams.add(access.permit_of(scope)),
         )
-        routes = [found for part in self._dependencies.parts if (found := part.rest(streams))]
+        routes = [
+            part_routes for part in self._dependencies.parts if (part_routes := part.rest(streams))
+        ]
         handlers = [handler for part in routes for handler in part.handlers]
         app = RestMiddleware(
             create_app(routes, options, self._dependencies.version, access),
@@ -60,12 +62,12 @@ class RestServer:
         )
         self._listener = HttpListener(app, self._listener_options(routes))
         self._address = await self._listener.start()
-        self._checking = asyncio.create_task(open_streams.run(), name="rest-open-streams")
+        self._revalidation = asyncio.create_task(open_streams.run(), name="rest-open-streams")
         return self._address
 
     def _listener_options(self, routes: list[RestRoutes]) -> ListenerOptions:
         options = self._dependencies.options
-        bounds = ConnectionLimits(
+        limits = ConnectionLimits(
             timeout_s=options.timeout_s,
             header_bytes_max=options.header_bytes_max,
             connections_max=options.connections_max,
@@ -74,7 +76,7 @@ class RestServer:
         )
         return ListenerOptions(
             listen=options.listen,
-            bounds=bounds,
+            limits=limits,
             keep_alive_s=options.keep_alive_s,
             certificate=options.certificate,
             handshake_timeout_s=options.handshake_timeout_s,
@@ -87,5 +89,5 @@ class RestServer:
             return
         self._drain.begin()
         await self._listener.stop(timeout_s)
-        if self._checking is not None:
-            self._checking.cancel()
+        if self._revalidation is not None:
+            self._revalidation.cancel()

@@ -1,4 +1,7 @@
-"""Ends endless responses when the server stops."""
+"""Ends long-running responses when the client disconnects or loses access, or the server stops.
+
+Callbacks do this instead of waiting tasks, which would be too many for thousands of watches.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Drain:
-    """An event that happens once."""
+    """A one-time signal that the server is shutting down, so that streams end."""
 
     def __init__(self) -> None:
         self._begun = asyncio.Event()
@@ -35,7 +38,7 @@ class Drain:
 
     @contextmanager
     def calls(self, callback: Callable[[], None]) -> Iterator[None]:
-        """Have a function called at `begin` during the block, or soon if it has happened."""
+        """Call `callback` if the drain begins during the block, or soon if it has begun."""
         self._callbacks.add(callback)
         if self._begun.is_set():
             asyncio.get_running_loop().call_soon(callback)
@@ -45,28 +48,25 @@ class Drain:
             self._callbacks.discard(callback)
 
 
-# MERGED Ends an endless response without tasks that wait for its end, which thousands of streams need.
-
-
 @contextmanager
 def interruptible() -> Iterator[Callable[[], None]]:
-    """Yield a function that ends the block, and does nothing after it.
+    """Yield a function that interrupts the block, and has no effect after it.
 
     The current task is cancelled for this, and continues after the block, like at a timeout.
     """
     task = asyncio.current_task()
-    is_active, is_over = True, False
+    is_active, is_interrupted = True, False
 
     def end() -> None:
-        nonlocal is_over
-        if is_active and not is_over and task is not None:
-            is_over = True
+        nonlocal is_interrupted
+        if is_active and not is_interrupted and task is not None:
+            is_interrupted = True
             task.cancel()
 
     try:
         yield end
     except asyncio.CancelledError:
-        if not is_over or task is None or task.uncancel():
+        if not is_interrupted or task is None or task.uncancel():
             raise
     finally:
         is_active = False
@@ -79,7 +79,7 @@ def until_stream_ends(scope: Scope, drain: Drain, revocation: Revocation) -> Ite
         revocation.add_done_callback(lambda _: end())
         on_disconnect(scope, end)
         if is_disconnected(scope):
-            # Not immediately: only a task that waits can be cancelled at a known place.
+            # Not immediately: a task can only be cancelled predictably while it is suspended.
             asyncio.get_running_loop().call_soon(end)
         try:
             yield

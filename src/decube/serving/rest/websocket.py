@@ -1,6 +1,6 @@
-"""WebSockets on which the server sends text (RFC 6455).
+"""A minimal WebSocket server (RFC 6455), for streams from the server to the client.
 
-The request passes all checks as a normal GET. `WebSocket.open` then answers 101, and the frames are
+The request passes all checks as a normal GET. `WebSocket.open` then sends 101, and the frames are
 the body of this response, so that access control checks each of them like the lines of a watch.
 Messages of the client are ignored, except the ones that the protocol needs.
 
@@ -52,28 +52,30 @@ _TWO_BYTES_MAX: Final = 0xFFFF
 _CLOSE_S_MAX: Final = 5.0
 _MESSAGE_BYTES_MAX: Final = 64 << 10
 _REASON_BYTES_MAX: Final = 123
+PROTOCOL: Final = b"decube.stream"
+_OK: Final = 200
 
 
 def is_websocket(scope: Scope) -> bool:
-    """Return whether the client asks for a WebSocket."""
+    """Return whether the request is a WebSocket handshake."""
     return _KEY in headers_of(scope)
 
 
 class WebSocket:
-    """One connection. When the client closes it, `receive` of the request says so."""
+    """One WebSocket connection. When the client closes it, the request gets `http.disconnect`."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
         self._scope = scope
         self._send = send
         self._received = take_over_connection(scope)
         self._is_closing = False
-        self._listening = asyncio.create_task(self._listen(), name="websocket")
+        self._reader = asyncio.create_task(self._read_frames(), name="websocket")
 
     @classmethod
     async def open(cls, scope: Scope, send: Send, cors: Cors, protocol: bytes = b"") -> WebSocket:
-        """Answer the handshake. Raises `HttpError`, and `Denied` for a foreign web page.
+        """Complete the handshake. Raises `HttpError`, and `Denied` for a foreign origin.
 
-        `protocol` is the one of the client's list that the server speaks.
+        `protocol` is the selected subprotocol.
         """
         headers = headers_of(scope)
         if headers.get(b"sec-websocket-version") != _VERSION:
@@ -95,15 +97,15 @@ class WebSocket:
         return socket
 
     async def send_text(self, text: str) -> None:
-        """Send a message."""
+        """Send a text message."""
         await self._write(_frame(_TEXT, text.encode()))
 
     async def send_bytes(self, content: bytes) -> None:
-        """Send a message that is not text."""
+        """Send a binary message."""
         await self._write(_frame(_BINARY, content))
 
     async def ping(self) -> None:
-        """Show proxies, and the client, that the connection is in use."""
+        """Send a ping, so that proxies and the client keep the connection open."""
         await self._write(_frame(_PING, b""))
 
     async def close(self, code: int, reason: str = "") -> None:
@@ -111,22 +113,22 @@ class WebSocket:
         text = reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore").encode()
         self._is_closing = True
         await self._write(_frame(_CLOSE, code.to_bytes(2, "big") + text))
-        await asyncio.wait({self._listening}, timeout=_CLOSE_S_MAX)
-        self._listening.cancel()
+        await asyncio.wait({self._reader}, timeout=_CLOSE_S_MAX)
+        self._reader.cancel()
         abort_connection(self._scope)
 
     async def _write(self, content: bytes) -> None:
         await self._send({"type": "http.response.body", "body": content, "more_body": True})
 
-    async def _listen(self) -> None:
-        """Answer pings, until the client closes or breaks the protocol."""
+    async def _read_frames(self) -> None:
+        """Reply to pings until the client closes the connection or violates the protocol."""
         with contextlib.suppress(DecubeError):
-            await self._answer_pings()
+            await self._reply_to_pings()
             if not self._is_closing:
                 await self._write(_frame(_CLOSE, NORMAL.to_bytes(2, "big")))
         abort_connection(self._scope)
 
-    async def _answer_pings(self) -> None:
+    async def _reply_to_pings(self) -> None:
         content = bytearray()
         while data := await self._received.get():
             content += data
@@ -139,35 +141,71 @@ class WebSocket:
                 return
 
 
+class StreamSocket:
+    """Sends a streamed response as WebSocket messages, for the subprotocol `decube.stream`.
+
+    A browser opens at most six connections to a server, and each watch takes one; it allows
+    hundreds of WebSockets. The request is the same GET with the same checks, and each message is a
+    chunk of the body. Errors are normal responses, so that the handshake fails.
+    """
+
+    def __init__(self, scope: Scope, send: Send, cors: Cors) -> None:
+        self._scope = scope
+        self._send = send
+        self._cors = cors
+        self._socket: WebSocket | None = None
+
+    @staticmethod
+    def is_requested(scope: Scope) -> bool:
+        """Return whether the client requests the subprotocol, and no proxy removed the upgrade."""
+        has_upgrade = b"upgrade" in headers_of(scope).get(b"connection", b"").lower()
+        return has_upgrade and is_offered(scope, PROTOCOL)
+
+    async def send(self, message: Message) -> None:
+        """Translate an ASGI message of the application."""
+        if message["type"] == "http.response.start" and message["status"] == _OK:
+            self._socket = await WebSocket.open(self._scope, self._send, self._cors, PROTOCOL)
+        elif self._socket is None or message["type"] != "http.response.body":
+            await self._send(message)
+        else:
+            if body := message["body"]:
+                await self._socket.send_bytes(body)
+            if not message.get("more_body"):
+                await self._socket.close(NORMAL)
+
+
 class _Frame(NamedTuple):
     opcode: int
     payload: bytes
 
 
 def is_offered(scope: Scope, protocol: bytes) -> bool:
-    """Return whether the client of a WebSocket speaks a protocol."""
+    """Return whether the client offers a subprotocol."""
     return protocol in _offered(headers_of(scope))
 
 
 def _offered(headers: Mapping[bytes, bytes]) -> list[bytes]:
-    return [one.strip() for one in headers.get(_PROTOCOL, b"").split(b",")]
+    return [protocol.strip() for protocol in headers.get(_PROTOCOL, b"").split(b",")]
 
 
 def move_headers_from_subprotocols(headers: dict[bytes, bytes]) -> None:
-    """Move headers from the list of protocols, as Kubernetes' clients in browsers send the token.
+    """Extract `Authorization` and `Accept` from the list of subprotocols.
 
-    They cannot add a header to the request for a WebSocket.
+    Browsers cannot add headers to a handshake, so Kubernetes' clients encode the token this way.
     """
     offered = _offered(headers)
-    places = {_TOKEN_PROTOCOL: (b"authorization", b"Bearer "), _ACCEPT_PROTOCOL: (b"accept", b"")}
-    for one in offered if len(offered) > 1 else ():
-        for prefix, (name, start) in places.items():
-            if one.startswith(prefix):
-                text = one.removeprefix(prefix)
+    header_by_prefix = {
+        _TOKEN_PROTOCOL: (b"authorization", b"Bearer "),
+        _ACCEPT_PROTOCOL: (b"accept", b""),
+    }
+    for protocol in offered if len(offered) > 1 else ():
+        for prefix, (name, start) in header_by_prefix.items():
+            if protocol.startswith(prefix):
+                text = protocol.removeprefix(prefix)
                 with contextlib.suppress(ValueError):
                     value = base64.urlsafe_b64decode(text + b"=" * (-len(text) % 4))
                     headers[name] = start + value
-                offered = [other for other in offered if other is not one]
+                offered = [remaining for remaining in offered if remaining is not protocol]
     if headers.get(_PROTOCOL):
         headers[_PROTOCOL] = b", ".join(offered)
 
@@ -184,7 +222,7 @@ def _frame(opcode: int, payload: bytes) -> bytes:
 
 
 def _frames(content: bytearray) -> Iterator[_Frame]:
-    """Take complete frames of a client from the start of `content`."""
+    """Remove and yield the complete frames at the start of a buffer."""
     while len(content) > 1:
         size, start = content[1] & ~_MASKED, 2
         if size >= _TWO_BYTES:
@@ -197,13 +235,15 @@ def _frames(content: bytearray) -> Iterator[_Frame]:
         if len(content) < end:
             return
         mask = content[start : start + 4]
-        payload = bytes(byte ^ mask[at % 4] for at, byte in enumerate(content[start + 4 : end]))
+        payload = bytes(
+            byte ^ mask[index % 4] for index, byte in enumerate(content[start + 4 : end])
+        )
         yield _Frame(content[0] & 0x0F, payload)
         del content[:end]
 
 
 def check_origin(origin: bytes | None, host: bytes, cors: Cors) -> None:
-    """Raise `Denied` for a web page of another site."""
+    """Raise `Denied` unless `Origin` is this server or allowed by CORS."""
     if origin is None or cors.allows(origin):
         return
     text = origin.decode("latin-1")
@@ -211,42 +251,3 @@ def check_origin(origin: bytes | None, host: bytes, cors: Cors) -> None:
         raise Denied(
             f"web pages may not open this: origin {shown(text)} is not in api.rest.cors_origins"
         )
-
-
-# MERGED Streams over WebSockets, for web pages.
-# MERGED
-# MERGED A browser opens six connections to a server for all its windows, and each watch takes one of them.
-# MERGED WebSockets have a limit of their own, in the hundreds. A page that asks for the protocol
-# MERGED `decube.stream` makes the same GET, with the same checks, and each message is a piece of the body.
-# MERGED Errors are normal responses, so that the handshake fails.
-
-PROTOCOL: Final = b"decube.stream"
-_OK: Final = 200
-
-
-class StreamSocket:
-    """Sends the body of a response as messages."""
-
-    def __init__(self, scope: Scope, send: Send, cors: Cors) -> None:
-        self._scope = scope
-        self._send = send
-        self._cors = cors
-        self._socket: WebSocket | None = None
-
-    @staticmethod
-    def is_wanted(scope: Scope) -> bool:
-        """Return whether a page asks for it, and no proxy on the way removed the upgrade."""
-        has_upgrade = b"upgrade" in headers_of(scope).get(b"connection", b"").lower()
-        return has_upgrade and is_offered(scope, PROTOCOL)
-
-    async def send(self, message: Message) -> None:
-        """Send a message of the application."""
-        if message["type"] == "http.response.start" and message["status"] == _OK:
-            self._socket = await WebSocket.open(self._scope, self._send, self._cors, PROTOCOL)
-        elif self._socket is None or message["type"] != "http.response.body":
-            await self._send(message)
-        else:
-            if body := message["body"]:
-                await self._socket.send_bytes(body)
-            if not message.get("more_body"):
-                await self._socket.close(NORMAL)

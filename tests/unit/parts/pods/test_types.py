@@ -5,7 +5,7 @@ import pytest
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta, ResourceVersion, Uid
 from decube.model.names import Name, Namespace
-from decube.parts.pods.types import PHASE_LENGTH_MAX, Pod, PodSpec, PodStatus, check_pod, view_of
+from decube.parts.pods.types import PHASE_LENGTH_MAX, Pod, PodSpec, PodStatus, validate_pod, view_of
 
 
 def pod(*, node_name: str = "", phase: str = "", **labels: str) -> Pod:
@@ -54,5 +54,5 @@ def test_an_invalid_pod_is_refused_with_the_name_of_the_flat_field(
     invalid: Pod, field: str
 ) -> None:
     with pytest.raises(Invalid) as refused:
-        check_pod(invalid)
+        validate_pod(invalid)
     assert refused.value.field == field

@@ -1,7 +1,7 @@
 """Bodies of requests and responses about access control.
 
-Roles and bindings have Kubernetes' JSON, so that files for kubectl work. Unknown fields are refused
-where a typing error would change the permissions.
+Roles and bindings have Kubernetes' JSON, so that files for kubectl work. Unknown fields are
+rejected where a typo would change the permissions.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class AccessChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Whether access control has to be on."""
+    """The desired state of access control."""
 
     is_on: bool
 
@@ -68,7 +68,7 @@ class TokenCreated(msgspec.Struct, frozen=True):
 
 
 class AdministratorCreated(msgspec.Struct, frozen=True):
-    """The first administrator's token. `warning` says what access control cannot protect here."""
+    """The first administrator's token. `warning` names data that stays unprotected."""
 
     info: TokenView
     token: str
@@ -102,7 +102,7 @@ class AllowedList(msgspec.Struct, frozen=True):
 
 
 class Granted(msgspec.Struct, frozen=True):
-    """The subject has the role."""
+    """The response to a grant: the subject has the role."""
 
     granted: Literal[True] = True
 
@@ -160,28 +160,28 @@ class PolicyList(msgspec.Struct, frozen=True):
 
 
 def policy_of(kind: Kind[Any], item: AnyRole | AnyBinding) -> Policy:
-    """Return a stored role or binding in Kubernetes' shape."""
+    """Convert a stored role or binding to Kubernetes' JSON."""
     content = msgspec.to_builtins(item)
     metadata = content.pop("metadata")
     metadata["resourceVersion"] = str(item.metadata.resource_version)
-    known = {name: value for name, value in content.items() if name not in ("spec", "status")}
-    names = {"apiVersion": _api_version(kind), "kind": _api_kind(kind)}
-    return msgspec.convert({**names, "metadata": metadata, **known}, Policy)
+    fields = {name: value for name, value in content.items() if name not in ("spec", "status")}
+    type_meta = {"apiVersion": _api_version(kind), "kind": _api_kind(kind)}
+    return msgspec.convert({**type_meta, "metadata": metadata, **fields}, Policy)
 
 
 def item_of(kind: Kind[Any], policy: Policy, namespace: str, name: str) -> Any:  # noqa: ANN401
-    """Return the object in a request. Raises `Invalid` for one of another kind or place."""
-    for field, given, expected in (
+    """Convert a request body to a stored object. Raises `Invalid` if it differs from the URL."""
+    for field, actual, expected in (
         ("apiVersion", policy.api_version, _api_version(kind)),
         ("kind", policy.kind, _api_kind(kind)),
         ("metadata.name", policy.metadata.name or name, name),
         ("metadata.namespace", policy.metadata.namespace or namespace, namespace),
     ):
-        if given != expected:
-            raise Invalid(f"{field} is {given!a}, not {expected}", field=field)
+        if actual != expected:
+            raise Invalid(f"{field} is {actual!a}, not {expected}", field=field)
     content = msgspec.to_builtins(policy)
-    known = {field.encode_name for field in msgspec.structs.fields(kind.type)}
-    for field in content.keys() - known - {"apiVersion", "kind"}:
+    fields = {field.encode_name for field in msgspec.structs.fields(kind.type)}
+    for field in content.keys() - fields - {"apiVersion", "kind"}:
         raise Invalid(f"a {kind.noun} has no {field}", field=field)
     metadata = {
         "name": name,

@@ -71,12 +71,12 @@ class AccessRoutes:
         switch: AccessSwitch,
         tokens: Tokens,
         signed_tokens: SignedTokens,
-        questions: AccessReviews,
+        reviews: AccessReviews,
     ) -> None:
         self._switch = switch
         self._tokens = tokens
         self._signed_tokens = signed_tokens
-        self._questions = questions
+        self._reviews = reviews
 
     @get(ROOT, PUBLIC_ROUTE)
     async def get_access(self) -> AccessStatus:
@@ -119,7 +119,7 @@ class AccessRoutes:
     @get(f"{ROOT}/user", needs("create", "selfsubjectreviews", group="authentication.k8s.io"))
     async def get_user(self, scope: Scope) -> Identity:
         """Get the user who sends the request."""
-        return self._questions.identity(user_of(scope))
+        return self._reviews.identity(user_of(scope))
 
     @get(
         f"{ROOT}/can-i",
@@ -143,9 +143,9 @@ class AccessRoutes:
 
         Asking about another user needs the permission to create subjectaccessreviews.
         """
-        subject = self._questions.subject(user_of(scope), user, _split_groups(groups))
+        subject = self._reviews.subject(user_of(scope), user, _split_groups(groups))
         permission = _permission(verb, resource, api_group, path)
-        return await self._questions.can(subject, Attributes(permission, namespace, name, path))
+        return await self._reviews.can(subject, Attributes(permission, namespace, name, path))
 
     @get(
         f"{ROOT}/rules",
@@ -156,8 +156,8 @@ class AccessRoutes:
         self, scope: Scope, namespace: Namespace = "", user: UserName = "", groups: Groups = ""
     ) -> RuleList:
         """List the rules that apply to a user."""
-        subject = self._questions.subject(user_of(scope), user, _split_groups(groups))
-        return RuleList(list(await self._questions.rules(subject, namespace)))
+        subject = self._reviews.subject(user_of(scope), user, _split_groups(groups))
+        return RuleList(list(await self._reviews.rules(subject, namespace)))
 
     @get(
         f"{ROOT}/who-can",
@@ -177,7 +177,7 @@ class AccessRoutes:
         """List the subjects that may do something."""
         permission = _permission(verb, resource, api_group, path)
         return AllowedList(
-            await self._questions.who_can(Attributes(permission, namespace, name, path))
+            await self._reviews.who_can(Attributes(permission, namespace, name, path))
         )
 
     @get(f"{ROOT}/tokens", needs("list", "tokens"), errors=(410, *STORE_ERRORS))

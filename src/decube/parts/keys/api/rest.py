@@ -95,7 +95,11 @@ class KeyRoutes:
         the server sees keys below `/decube/`.
         """
         page = await self._keys.list(
-            prefix, continue_token, limit, revision, sees_all=self._may_read_internal_keys(scope)
+            prefix,
+            continue_token,
+            limit,
+            revision,
+            include_internal=self._may_read_internal_keys(scope),
         )
         keys = [info_of(kv) for kv in page.keys]
         return KeyList(keys=keys, revision=page.revision, continue_token=page.last)
@@ -106,7 +110,9 @@ class KeyRoutes:
 
         With `revision`, read an earlier version that is not compacted.
         """
-        kv = await self._keys.get(key, revision, sees_all=self._may_read_internal_keys(scope))
+        kv = await self._keys.get(
+            key, revision, include_internal=self._may_read_internal_keys(scope)
+        )
         return KeyFound(view_of(kv))
 
     @put("/api/v1/key", needs("update", "keys"), example={"value": "hello"}, errors=STORE_ERRORS)

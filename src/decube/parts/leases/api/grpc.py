@@ -31,14 +31,16 @@ class LeaseCalls:
         try:
             lease, resumed = await self._leases.create(draft)
         except AlreadyExists as error:
-            facts = {name: str(value) for name, value in error.details.items()}
-            held = pb.Lease(
-                id=facts["id"],
-                name=facts["name"],
-                holder=facts["holder"],
-                expires_at=facts["expires_at"],
+            details = {name: str(value) for name, value in error.details.items()}
+            current = pb.Lease(
+                id=details["id"],
+                name=details["name"],
+                holder=details["holder"],
+                expires_at=details["expires_at"],
             )
-            return pb.CreateLeaseResponse(error=error.message, error_code=error.code, current=held)
+            return pb.CreateLeaseResponse(
+                error=error.message, error_code=error.code, current=current
+            )
         except EXPECTED as error:
             return pb.CreateLeaseResponse(error=error.message, error_code=error.code)
         return pb.CreateLeaseResponse(lease=message_of(lease), success=True, resumed=resumed)
@@ -77,7 +79,7 @@ class LeaseCalls:
         return pb.RenewLeaseResponse(lease=message_of(lease), success=True)
 
     async def delete_lease(self, request: pb.DeleteLeaseRequest) -> pb.DeleteLeaseResponse:
-        """End a lease. Its absence is not an error."""
+        """Revoke a lease. A missing lease is not an error."""
         try:
             deleted = await self._leases.delete(request.id)
         except EXPECTED as error:

@@ -31,14 +31,14 @@ COMPACTION_INTERVAL_S_MAX = 3600.0
 SAMPLES_PER_INTERVAL = 10
 # Prevents a busy loop with a retention of milliseconds.
 SAMPLE_INTERVAL_S_MIN = 0.1
-_FRESH = Revision(1)
+_INITIAL_REVISION = Revision(1)
 
 _log = structlog.get_logger("decube.compaction")
 _SYSTEM_CLOCK = SystemClock()
 
 
 class RevisionWindow:
-    """Samples of the store's revision: (second, revision), the oldest first.
+    """Samples of the store's revision: (time, revision), the oldest first.
 
     With samples (0, 5) (6, 8) (12, 8), `take_until(7)` is 8 and leaves (6, 8) (12, 8): each sample
     is valid until the next one.
@@ -50,16 +50,16 @@ class RevisionWindow:
     def __len__(self) -> int:
         return len(self._samples)
 
-    def add(self, second: float, revision: Revision) -> None:
+    def add(self, time_s: float, revision: Revision) -> None:
         """Add a sample that is later than all others."""
-        self._samples.append((second, revision))
+        self._samples.append((time_s, revision))
 
-    def take_until(self, second: float) -> Revision | None:
+    def take_until(self, time_s: float) -> Revision | None:
         """Return the revision at a time and drop older samples; None if there is no sample."""
         samples = self._samples
-        while len(samples) > 1 and samples[1][0] <= second:
+        while len(samples) > 1 and samples[1][0] <= time_s:
             samples.popleft()
-        return samples[0][1] if samples and samples[0][0] <= second else None
+        return samples[0][1] if samples and samples[0][0] <= time_s else None
 
 
 class HistoryCompaction:
@@ -78,9 +78,11 @@ class HistoryCompaction:
         self._clock = clock
         self._retention_s = retention_s
         self._interval_s = min(retention_s, COMPACTION_INTERVAL_S_MAX)
-        self._look_interval_s = max(self._interval_s / SAMPLES_PER_INTERVAL, SAMPLE_INTERVAL_S_MIN)
+        self._sample_interval_s = max(
+            self._interval_s / SAMPLES_PER_INTERVAL, SAMPLE_INTERVAL_S_MIN
+        )
         self._window = RevisionWindow()
-        self._compacted = _FRESH
+        self._compacted = _INITIAL_REVISION
         self._compacted_s = clock.monotonic_s()
         self._failing = False
         runs = Counter(
@@ -95,7 +97,7 @@ class HistoryCompaction:
         """Sample and compact until cancelled."""
         while True:
             try:
-                await self._look()
+                await self._sample_and_compact()
             except NotLeader:
                 # A standby gets the compactions of its primary.
                 self._failing = False
@@ -106,9 +108,9 @@ class HistoryCompaction:
                 self._failing = True
             else:
                 self._failing = False
-            await self._clock.sleep(self._look_interval_s)
+            await self._clock.sleep(self._sample_interval_s)
 
-    async def _look(self) -> None:
+    async def _sample_and_compact(self) -> None:
         """Sample the revision; compact when it is time and a newer revision is old enough."""
         now_s = self._clock.monotonic_s()
         self._window.add(now_s, (await self._store.status()).revision)

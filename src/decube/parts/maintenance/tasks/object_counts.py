@@ -27,7 +27,7 @@ _SYSTEM_CLOCK = SystemClock()
 
 
 class ObjectCounts:
-    """Counts the keys of each resource. What cannot be counted keeps its last figure."""
+    """Counts the keys of each resource. After an error, the gauge keeps its last value."""
 
     def __init__(
         self,
@@ -56,9 +56,9 @@ class ObjectCounts:
 
     async def _count(self, resource: str) -> float:
         """Count one resource and return the delay before the next count."""
-        began_s = self._clock.monotonic_s()
+        started_s = self._clock.monotonic_s()
         request = RangeRequest(range=self._resources[resource], count_only=True, serializable=True)
-        counted = await self._store.range(request)
-        self._entries.labels(resource).set(counted.count)
-        took_s = self._clock.monotonic_s() - began_s
-        return max(COUNT_INTERVAL_S, took_s * PAUSE_PER_COUNT)
+        result = await self._store.range(request)
+        self._entries.labels(resource).set(result.count)
+        duration_s = self._clock.monotonic_s() - started_s
+        return max(COUNT_INTERVAL_S, duration_s * PAUSE_PER_COUNT)

@@ -1,6 +1,6 @@
 """Logs when the store stops writing, is full, or cannot maintain its files.
 
-The task looks at the embedded store every second and logs each change once. A store that stopped
+The task polls the embedded store every second and logs each change once. A store that stopped
 writing recovers when it is opened again. So the server exits one minute later, for its service
 manager to restart it. Until then reads work, and metrics show the reason.
 """
@@ -32,35 +32,36 @@ _log = structlog.get_logger("decube.store")
 
 
 async def monitor_store(
-    troubles: StoreErrors, alarm: Callable[[], str], clock: Clock = _SYSTEM_CLOCK
+    store_errors: StoreErrors, alarm: Callable[[], str], clock: Clock = _SYSTEM_CLOCK
 ) -> None:
-    """Log troubles until the store is closed. `troubles` is the method of the embedded store.
+    """Log the store's errors and alarms until it is closed.
 
-    `alarm` returns the name of the alarm that is raised, "" for none.
-
+    `store_errors` is `EmbeddedStore.troubles`. `alarm` returns the name of the raised alarm, or "".
     Raises `StartFailure` a minute after the store stopped writing.
     """
     logged: tuple[str | None, str | None] = (None, None)
-    raised = ""
-    ends_s = math.inf
+    raised_alarm = ""
+    exit_at_s = math.inf
     while True:
         try:
-            latched, upkeep = troubles()
+            write_error, maintenance_error = store_errors()
         except DecubeError:
             return
-        if latched and latched != logged[0]:
+        if write_error and write_error != logged[0]:
             _log.error(
                 "the store takes no more writes: the server exits in a minute, to be restarted",
-                reason=latched,
+                reason=write_error,
             )
-            ends_s = clock.monotonic_s() + STOPPED_GRACE_S
-        if upkeep and upkeep != logged[1]:
-            _log.warning("a checkpoint or the maintenance of the log failed", reason=upkeep)
-        logged = (latched, upkeep)
-        raised = _log_alarm(raised, alarm())
-        if latched and clock.monotonic_s() >= ends_s:
+            exit_at_s = clock.monotonic_s() + STOPPED_GRACE_S
+        if maintenance_error and maintenance_error != logged[1]:
+            _log.warning(
+                "a checkpoint or the maintenance of the log failed", reason=maintenance_error
+            )
+        logged = (write_error, maintenance_error)
+        raised_alarm = _log_alarm(raised_alarm, alarm())
+        if write_error and clock.monotonic_s() >= exit_at_s:
             raise StartFailure(
-                latched,
+                write_error,
                 ExitCode.STORE_STOPPED,
                 hint="check the disk, then start the server again: it recovers all acknowledged "
                 "writes from its files",
@@ -68,14 +69,14 @@ async def monitor_store(
         await clock.sleep(POLL_INTERVAL_S)
 
 
-def _log_alarm(before: str, now: str) -> str:
+def _log_alarm(old: str, new: str) -> str:
     """Log that an alarm was raised or disarmed; return the current one."""
-    if now and now != before:
+    if new and new != old:
         _log.error(
             "the store has reached etcd.quota_backend_bytes: writes that need room are refused",
-            alarm=now,
+            alarm=new,
             hint=QUOTA_HINT,
         )
-    elif before and not now:
-        _log.info("the alarm was disarmed: all writes are accepted again", alarm=before)
-    return now
+    elif old and not new:
+        _log.info("the alarm was disarmed: all writes are accepted again", alarm=old)
+    return new

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from decube.parts.pods.types import Pod
     from decube.serving.part import Caller
 
-CHANGEABLE = ("status", "node_name", "labels", "annotations")
+MUTABLE_FIELDS = ("status", "node_name", "labels", "annotations")
 """The fields that an update can change."""
 
 
@@ -41,7 +41,7 @@ class PodCalls:
             )
         except EXPECTED as error:
             return pb.CreatePodResponse(**describe(error))
-        return pb.CreatePodResponse(pod=await _message_of_large(pod), success=True)
+        return pb.CreatePodResponse(pod=await _offloaded_message_of(pod), success=True)
 
     async def get_pod(self, request: pb.GetPodRequest) -> pb.GetPodResponse:
         """Read a pod."""
@@ -49,7 +49,7 @@ class PodCalls:
             pod = await self._pods.get(request.namespace, request.name, local=request.local)
         except EXPECTED as error:
             return pb.GetPodResponse(error=error.message, error_code=error.code)
-        return pb.GetPodResponse(pod=await _message_of_large(pod), found=True)
+        return pb.GetPodResponse(pod=await _offloaded_message_of(pod), found=True)
 
     async def list_pods(self, request: pb.ListPodsRequest) -> pb.ListPodsResponse:
         """Read a page of pods. Its response has no error field, so that errors end the call."""
@@ -73,23 +73,23 @@ class PodCalls:
         self, request: pb.UpdatePodRequest, caller: Caller
     ) -> pb.UpdatePodResponse:
         """Change fields of a pod."""
-        wanted = request.pod
+        desired = request.pod
         try:
             pod = await self._pods.update(
-                wanted.namespace,
-                wanted.name,
-                await offload(_weight(wanted), _change_of, request),
-                resource_version=wanted.resource_version,
+                desired.namespace,
+                desired.name,
+                await offload(_weight(desired), _change_of, request),
+                resource_version=desired.resource_version,
                 user=caller.user,
             )
         except EXPECTED as error:
             return pb.UpdatePodResponse(**describe(error))
-        return pb.UpdatePodResponse(pod=await _message_of_large(pod), success=True)
+        return pb.UpdatePodResponse(pod=await _offloaded_message_of(pod), success=True)
 
     async def delete_pod(
         self, request: pb.DeletePodRequest, caller: Caller
     ) -> pb.DeletePodResponse:
-        """Delete a pod. Its absence is not an error."""
+        """Delete a pod. A missing pod is not an error."""
         try:
             deleted = await self._pods.delete(
                 request.namespace,
@@ -120,7 +120,7 @@ def message_of(pod: Pod) -> pb.Pod:
     )
 
 
-async def _message_of_large(pod: Pod) -> pb.Pod:
+async def _offloaded_message_of(pod: Pod) -> pb.Pod:
     return await offload(_weight(pod.metadata), message_of, pod)
 
 
@@ -148,15 +148,15 @@ def _change_of(request: pb.UpdatePodRequest) -> PodChange:
     pod = request.pod
     paths = list(request.update_mask.paths)
     if not paths:
-        fields = {name for name in CHANGEABLE if getattr(pod, name)}
+        fields = {name for name in MUTABLE_FIELDS if getattr(pod, name)}
     elif paths == ["*"]:
-        fields = set(CHANGEABLE)
+        fields = set(MUTABLE_FIELDS)
     else:
         fields = set(paths)
         for path in paths:
-            if path not in CHANGEABLE:
+            if path not in MUTABLE_FIELDS:
                 raise Invalid(
-                    f"update_mask names {shown(path)}: known are {', '.join(CHANGEABLE)}, or *",
+                    f"update_mask names {shown(path)}: known are {', '.join(MUTABLE_FIELDS)}, or *",
                     field="update_mask",
                 )
     return PodChange(
@@ -172,5 +172,5 @@ def _selector_of(request: pb.ListPodsRequest) -> Selector:
     if not request.labels and not request.label_selector:
         return EVERYTHING
     check_labels(request.labels)
-    equal = Selector.equal_to(request.labels)
-    return Selector(equal.requirements + parse_selector(request.label_selector).requirements)
+    equality = Selector.equal_to(request.labels)
+    return Selector(equality.requirements + parse_selector(request.label_selector).requirements)

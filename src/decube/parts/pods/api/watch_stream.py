@@ -36,7 +36,7 @@ _log = structlog.get_logger("decube.api.rest")
 _encode_lines = msgspec.json.Encoder(enc_hook=str).encode_lines
 _HEADERS = (NDJSON, (b"cache-control", b"no-store"), STREAMED)
 _OK = 200
-_DEFECT = Internal("internal error: see the server's log")
+_INTERNAL_ERROR = Internal("internal error: see the server's log")
 
 
 class ErrorLine(msgspec.Struct, frozen=True):
@@ -47,91 +47,94 @@ class ErrorLine(msgspec.Struct, frozen=True):
 
 
 class WatchStream:
-    """The response to one watch. Errors are raised until it is open, and are a line afterwards.
+    """The response to a watch. An error before it starts is raised; a later one is an ERROR line.
 
-    `seen` is the resource version after which the watch starts, or None.
+    `start_version` is the resource version after which the watch starts, or None.
     """
 
     def __init__(
         self,
         watch: AbstractAsyncContextManager[AsyncIterator[Changes[Pod]]],
-        seen: str | None,
+        start_version: str | None,
         streams: RestStreams,
     ) -> None:
         self._watch = watch
         self._streams = streams
         self._interval_s = streams.bookmark_interval_s
-        self._sent_version = seen
-        self._wrote_s = 0.0
+        self._sent_version = start_version
+        self._last_write_s = 0.0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Open the watch and send its lines."""
         async with self._watch as changes:
             await send({"type": "http.response.start", "status": _OK, "headers": _HEADERS})
             drain = self._streams.drain
-            ends: set[asyncio.Future[Any]] = {
-                asyncio.create_task(_wait_until_gone(receive), name="watch-client-gone"),
+            interrupts: set[asyncio.Future[Any]] = {
+                asyncio.create_task(_wait_for_disconnect(receive), name="watch-client-gone"),
                 asyncio.create_task(drain.wait_until_begun(), name="watch-drain"),
                 self._streams.revocation_of(scope),
             }
             try:
-                await self._stream(changes, ends, send)
+                await self._stream(changes, interrupts, send)
             except DecubeError as error:
                 await self._write(send, [ErrorLine("ERROR", error_detail(error))])
             except Exception:  # noqa: BLE001 - the status was already sent
                 _log.exception("watch failed")
-                await self._write(send, [ErrorLine("ERROR", error_detail(_DEFECT))])
+                await self._write(send, [ErrorLine("ERROR", error_detail(_INTERNAL_ERROR))])
             finally:
-                await _cancel(ends)
+                await _cancel(interrupts)
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
     async def _stream(
-        self, changes: AsyncIterator[Changes[Pod]], ends: set[asyncio.Future[Any]], send: Send
+        self, changes: AsyncIterator[Changes[Pod]], interrupts: set[asyncio.Future[Any]], send: Send
     ) -> None:
-        """Send lines until an end. A bookmark never cancels the running read."""
-        self._wrote_s = _now_s()
-        reading = asyncio.ensure_future(anext(changes, None))
+        """Send lines until one of `interrupts` is done.
+
+        A bookmark never cancels the pending read.
+        """
+        self._last_write_s = _now_s()
+        next_batch = asyncio.ensure_future(anext(changes, None))
         try:
             while True:
                 done, _ = await asyncio.wait(
-                    {reading, *ends},
+                    {next_batch, *interrupts},
                     timeout=self._interval_s,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
-                if done & ends:
+                if done & interrupts:
                     # Raises the reason if the user may not read any more.
                     await self._write(send, [])
                     return
-                if reading in done:
-                    batch = reading.result()
+                if next_batch in done:
+                    batch = next_batch.result()
                     if batch is None:
                         return
                     lines = self._lines(batch)
-                    reading = asyncio.ensure_future(anext(changes, None))
+                    next_batch = asyncio.ensure_future(anext(changes, None))
                 else:
                     lines = self._bookmark_if_due()
                 if lines:
                     await self._write(send, lines)
         finally:
-            await _cancel({reading})
+            await _cancel({next_batch})
 
     def _lines(self, batch: Changes[Pod]) -> list[msgspec.Struct]:
         lines: list[msgspec.Struct] = [_line(change) for change in batch.changes]
         if batch.resource_version is None:
             return lines
-        ends_existing_pods = self._sent_version is None
+        ends_initial_list = self._sent_version is None
         self._sent_version = str(batch.resource_version)
-        if ends_existing_pods:
+        if ends_initial_list:
             return [*lines, BookmarkLine("BOOKMARK", self._sent_version)]
         return lines or self._bookmark_if_due()
 
     def _bookmark_if_due(self) -> list[msgspec.Struct]:
-        if self._sent_version is None or _now_s() - self._wrote_s < self._interval_s:
+        if self._sent_version is None or _now_s() - self._last_write_s < self._interval_s:
             return []
         return [BookmarkLine("BOOKMARK", self._sent_version)]
 
     async def _write(self, send: Send, lines: list[msgspec.Struct]) -> None:
-        self._wrote_s = _now_s()
+        self._last_write_s = _now_s()
         body = _encode_lines(lines)
         await send({"type": "http.response.body", "body": body, "more_body": True})
 
@@ -141,7 +144,7 @@ def _line(change: Change[Pod]) -> PodChangeLine:
     return PodChangeLine(change.type.value, view.resource_version, view)
 
 
-async def _wait_until_gone(receive: Receive) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class ReplicationCalls:
-    """Calls over the replication service."""
+    """The gRPC handlers of replication."""
 
     def __init__(self, replication: Roles, node: NodeInfoSource) -> None:
         self._replication = replication
@@ -62,7 +62,7 @@ class ReplicationCalls:
     async def replicate_state(
         self, request: pb.ReplicateStateRequest, context: ServicerContext[Any, Any]
     ) -> pb.ReplicateStateResponse:
-        """Apply revisions of a primary. The response has the reason of a refusal."""
+        """Apply revisions of a primary. The response has the reason of a rejection."""
         try:
             state = await self._replication.apply(
                 _revisions_of(request),

@@ -18,7 +18,7 @@ NOT_RESTORED = (*EXPECTED, Damaged, Denied)
 
 
 class SnapshotCalls:
-    """The calls over one snapshot service."""
+    """The gRPC handlers of snapshots."""
 
     def __init__(self, snapshots: Snapshots) -> None:
         self._snapshots = snapshots

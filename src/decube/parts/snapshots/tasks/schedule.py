@@ -2,7 +2,7 @@
 
 The location is the only state: the next snapshot is due one interval after the newest automatic one
 there, even after restarts and if another server created it. A revision that already has a snapshot
-gets no second one. Only the leader runs the schedule. Waits have a random part, so that servers
+gets no second one. Only the leader runs the schedule. Waits have jitter, so that servers
 that started together do not act together. Failures are logged and repeated with backoff.
 """
 
@@ -72,7 +72,7 @@ class SnapshotSchedule:
         self._service = service
         self._source = source
         self._plan = plan
-        self._leads = leads
+        self._is_leader = leads
         self._clock = clock
         self._unfinished = UnfinishedChunks(
             service.index, clock, ABANDONED_AFTER_S, exclusive=plan.exclusive
@@ -81,8 +81,8 @@ class SnapshotSchedule:
         self._skipped_at: datetime | None = None
         interval_s = plan.interval_s or CLEANUP_INTERVAL_S
         self._interval_s = interval_s
-        self._intervals = _drawn(interval_s)
-        self._looks = _drawn(min(POLL_INTERVAL_S_MAX, interval_s))
+        self._intervals = _jittered(interval_s)
+        self._polls = _jittered(min(POLL_INTERVAL_S_MAX, interval_s))
         retry_s = min(RETRY_S_MIN, interval_s)
         self._retries = Backoff(
             BackoffPolicy(initial_s=retry_s, max_s=max(retry_s, min(RETRY_S_MAX, interval_s)))
@@ -92,10 +92,10 @@ class SnapshotSchedule:
     async def run(self) -> None:
         """Run the schedule until it is cancelled or the server stops."""
         while True:
-            delay_s = self._looks.next_delay_s()
-            if self._leads():
+            delay_s = self._polls.next_delay_s()
+            if self._is_leader():
                 try:
-                    await self._act()
+                    await self._run_due_work()
                 except Closed:
                     return
                 except NotLeader as error:
@@ -104,7 +104,7 @@ class SnapshotSchedule:
                 delay_s = min(delay_s, self._due_s - self._clock.monotonic_s())
             await self._clock.sleep(delay_s)
 
-    async def _act(self) -> None:
+    async def _run_due_work(self) -> None:
         """Remove unfinished snapshots and create a new one, if they are due."""
         now_s = self._clock.monotonic_s()
         if now_s < self._due_s:
@@ -113,7 +113,7 @@ class SnapshotSchedule:
             if now_s >= self._cleanup_due_s:
                 self._cleanup_due_s = now_s + CLEANUP_INTERVAL_S
                 await self._remove_unfinished()
-            left_s = await self._create_if_due()
+            remaining_s = await self._create_if_due()
         except (Closed, NotLeader):
             raise
         except DecubeError as error:
@@ -126,25 +126,25 @@ class SnapshotSchedule:
                 retry_in_s=round(delay_s, 1),
             )
         else:
-            delay_s = left_s
+            delay_s = remaining_s
         self._due_s = self._clock.monotonic_s() + delay_s
 
     async def _create_if_due(self) -> float:
-        """Create a snapshot if it is due; return the time until the next look at the location."""
+        """Create a snapshot if it is due; return the time until the location is listed again."""
         if self._plan.interval_s is None:
             return CLEANUP_INTERVAL_S
-        known = await self._service.index.all()
-        self._service.metrics.listed(known)
+        manifests = await self._service.index.all()
+        self._service.metrics.listed(manifests)
         # Several stores can share a location; each counts and deletes only its own snapshots.
         status = await self._source.status()
         cluster_id = f"{status.cluster_id:016x}"
-        known = [manifest for manifest in known if manifest.cluster_id == cluster_id]
-        automatic = [manifest for manifest in known if manifest.kind == "automatic"]
-        left_s = self._left_s(self._newest(automatic))
+        manifests = [manifest for manifest in manifests if manifest.cluster_id == cluster_id]
+        automatic = [manifest for manifest in manifests if manifest.kind == "automatic"]
+        remaining_s = self._seconds_until_due(self._newest(automatic))
         # A jittered wait can end a little early.
-        if left_s > self._interval_s * JITTER:
-            return left_s - self._interval_s * JITTER + self._looks.next_delay_s()
-        newest = self._newest(known)
+        if remaining_s > self._interval_s * JITTER:
+            return remaining_s - self._interval_s * JITTER + self._polls.next_delay_s()
+        newest = self._newest(manifests)
         if newest is not None and newest.etcd_revision == str(status.revision):
             self._service.metrics.skipped()
             self._skipped_at = self._clock.now()
@@ -152,13 +152,13 @@ class SnapshotSchedule:
         try:
             await self._service.create(SnapshotDraft(kind="automatic"))
         except Conflict:
-            return self._looks.next_delay_s()  # a user is creating one
+            return self._polls.next_delay_s()  # a user is creating one
         except Closed:
             raise
         except DecubeError:
             return self._retries.next_delay_s()  # the service has logged it
         self._retries.reset()
-        await self._delete_old(_old(automatic, self._plan.retention_count - 1))
+        await self._delete_old(_expired_ids(automatic, self._plan.retention_count - 1))
         return self._intervals.next_delay_s()
 
     async def _delete_old(self, ids: Sequence[str]) -> None:
@@ -189,13 +189,13 @@ class SnapshotSchedule:
         past = [manifest for manifest in manifests if _created_at(manifest) <= now]
         return max(past, key=_created_at, default=None)
 
-    def _left_s(self, newest: Manifest | None) -> float:
+    def _seconds_until_due(self, newest: Manifest | None) -> float:
         """Return the time until the next snapshot is due, at most one interval."""
         now = self._clock.now()
-        moments = [self._started_at if newest is None else _created_at(newest)]
+        timestamps = [self._started_at if newest is None else _created_at(newest)]
         if self._skipped_at is not None:
-            moments.append(self._skipped_at)
-        past = [moment for moment in moments if moment <= now]
+            timestamps.append(self._skipped_at)
+        past = [timestamp for timestamp in timestamps if timestamp <= now]
         since = max(past, default=min(self._started_at, now))
         return min(self._interval_s - (now - since).total_seconds(), self._interval_s)
 
@@ -212,7 +212,7 @@ class SnapshotSchedule:
             _log.info("chunks of unfinished snapshots were removed", ids=list(removed))
 
 
-def _old(manifests: Sequence[Manifest], kept: int) -> list[str]:
+def _expired_ids(manifests: Sequence[Manifest], kept: int) -> list[str]:
     """Return the ids of the snapshots that are not among the newest `kept`.
 
     Neither order is reliable alone: clocks can be wrong, and an etcd that was restored continues at
@@ -235,6 +235,6 @@ def _revision(manifest: Manifest) -> int:
     return int(manifest.etcd_revision)
 
 
-def _drawn(seconds: float) -> Backoff:
-    """Return random waits of about that length."""
+def _jittered(seconds: float) -> Backoff:
+    """Return a source of delays of about this length, with jitter."""
     return Backoff(BackoffPolicy(initial_s=seconds, max_s=seconds, factor=1.0, jitter=JITTER))

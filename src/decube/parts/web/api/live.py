@@ -61,7 +61,7 @@ class LiveRoutes:
                         body = _encode_lines([line])
                         await send({"type": "http.response.body", "body": body, "more_body": True})
         except DecubeError:
-            # The user may not read any more. The page asks again and learns why.
+            # The user may not read any more. The page reconnects and gets the error.
             pass
         except Exception:  # noqa: BLE001 - the status was already sent
             _log.exception("a stream for the web page failed")

@@ -65,16 +65,16 @@ class WebRoutes:
         """
         if session_of(scope) is not None:
             raise Denied("a web page cannot sign in another one: run `decube login --web`")
-        facts = peer_identity_of(scope)
+        identity = peer_identity_of(scope)
         authorization = headers_of(scope).get(b"authorization", b"")
-        if not self._guard.is_on and not facts and user_of(scope) is ANONYMOUS:
+        if not self._guard.is_on and not identity and user_of(scope) is ANONYMOUS:
             raise Conflict(
                 "without access control, only the owner of the server can sign in",
                 reason="not_the_owner",
                 hint="run `decube login --web --address unix:DATA_DIR/rest.sock` on the machine of "
                 "the server, as its user",
             )
-        code = self._sessions.new_code(Credential(authorization, facts))
+        code = self._sessions.new_code(Credential(authorization, identity))
         return WebCode(code=code, expires_in_seconds=CODE_S_MAX)
 
     @post("/api/v1/web/sessions", PUBLIC_ROUTE, example={"code": "BCDF-GHJK"}, status=201)

@@ -1,4 +1,4 @@
-"""`/openapi.json`, and `/docs`: a page to read and try the API, without any other site.
+"""`/openapi.json`, and `/docs`: a page to read and try the API, which loads nothing external.
 
 The page is Swagger UI, which the build copies from a Python package into `static/`
 (`tools/docs_assets.py`). In a source tree that was not built, `/docs` says so. All links are
@@ -91,7 +91,7 @@ class DocsRoutes:
 
     @_get("/docs", PUBLIC_ROUTE)
     async def page(self, scope: Scope) -> ASGIApp:
-        """Return the page. From `/docs/`, its links would lead to other places."""
+        """Serve Swagger UI. Redirect from `/docs/`, where its relative links would break."""
         if scope["raw_path"].endswith(b"/"):
             return Response(_TEMPORARY_REDIRECT, b"", ((b"location", b"../docs"),))
         page = _PAGE if _asset("swagger-ui-bundle.js") else PAGE_WITHOUT_FILES
@@ -99,7 +99,7 @@ class DocsRoutes:
 
     @_get("/docs/{file}", PUBLIC_ROUTE)
     async def asset(self, file: str) -> ASGIApp:
-        """Return a file that the page uses. Browsers ask each time whether it changed."""
+        """Serve a static file of Swagger UI. Browsers revalidate it each time."""
         body = _START if file == _START_SCRIPT else _asset(file)
         if body is None:
             raise HttpError(_NOT_FOUND, "not_found", "the page of the API has no such file")

@@ -38,7 +38,7 @@ _ERROR_DESCRIPTIONS: Final = {
     415: "The body is not `application/json`",
     416: "The object is shorter than the `Range`",
     421: "A listener on loopback does not accept this `Host`",
-    422: "The JSON has another shape (`details.field` is the path), or a snapshot is damaged",
+    422: "The JSON violates the schema (`details.field` is the path), or a snapshot is damaged",
     429: "The store cannot accept more at the moment",
     500: "An internal error, or damaged data",
     503: "The store is unavailable",

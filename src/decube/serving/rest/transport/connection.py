@@ -1,6 +1,6 @@
-"""What an application can do with the connection of a request, besides sending a response.
+"""ASGI extensions that give an application access to its connection and to the peer's identity.
 
-`protocol` puts the functions into the extensions of each request's scope.
+`protocol` puts them into the scope of each request.
 """
 
 from __future__ import annotations
@@ -17,25 +17,27 @@ if TYPE_CHECKING:
 
     from decube.serving.rest.transport.framing import HeaderList
 
-BREAK_OFF = "decube.break_off"
+ABORT = "decube.abort"
 RESPOND = "decube.respond"
 TAKE_OVER = "decube.take_over"
 IS_CLOSING = "decube.is_closing"
-WHEN_GONE = "decube.when_gone"
-_PIECES_MAX = 64
+ON_DISCONNECT = "decube.on_disconnect"
+_CHUNKS_MAX = 64
+_CERTIFICATE: Final = "decube.certificate"
+_IS_OWNER: Final = "decube.owner"
 
 
 def abort_connection(scope: Scope) -> None:
-    """Close the connection within a response, so that the client sees that it is incomplete.
+    """Close the connection within a response, so that the client sees it is incomplete.
 
     The application then waits for the disconnect event and returns.
     """
     extensions = cast("dict[str, Callable[[], None]]", scope.get("extensions") or {})
-    extensions[BREAK_OFF]()
+    extensions[ABORT]()
 
 
 def respond_in_one_write(scope: Scope, status: int, headers: HeaderList, body: bytes) -> bool:
-    """Send a complete response, if `respond` can. `headers` have its length."""
+    """Send head and body with one write, if possible. `headers` include the length."""
     extensions = cast("dict[str, Callable[..., bool]]", scope.get("extensions") or {})
     send = extensions.get(RESPOND)
     return send is not None and send(status, headers, body)
@@ -49,14 +51,14 @@ def is_disconnected(scope: Scope) -> bool:
 
 
 def on_disconnect(scope: Scope, callback: Callable[[], None] | None) -> None:
-    """Have a function called once the client has disconnected, or no function any more."""
+    """Set the callback for the client's disconnect, or remove it with None."""
     extensions = cast("dict[str, Callable[..., None]]", scope.get("extensions") or {})
-    if WHEN_GONE in extensions:
-        extensions[WHEN_GONE](callback)
+    if ON_DISCONNECT in extensions:
+        extensions[ON_DISCONNECT](callback)
 
 
 def take_over_connection(scope: Scope) -> asyncio.Queue[bytes]:
-    """Use the connection for another protocol: the following response is sent without framing.
+    """Hijack the connection for another protocol: the response is sent without framing.
 
     Return what the client sends, and b"" at its end. The application ends with `abort_connection`.
     """
@@ -64,45 +66,37 @@ def take_over_connection(scope: Scope) -> asyncio.Queue[bytes]:
     return extensions[TAKE_OVER]()
 
 
-class Received(asyncio.Queue[bytes]):
-    """What a client sent. If too much waits, the client has to wait, too."""
+class ReceiveQueue(asyncio.Queue[bytes]):
+    """The bytes received on a hijacked connection. Reading pauses while the queue is full."""
 
     def __init__(self, flow: FlowControl) -> None:
         super().__init__()
         self._flow = flow
 
     def put_nowait(self, item: bytes) -> None:
-        """Add a piece."""
+        """Add a chunk."""
         super().put_nowait(item)
-        if self.qsize() >= _PIECES_MAX:
+        if self.qsize() >= _CHUNKS_MAX:
             self._flow.pause_reading()
 
     async def get(self) -> bytes:
-        """Return the next piece."""
-        piece = await super().get()
-        if self.qsize() < _PIECES_MAX // 2:
+        """Return the next chunk."""
+        chunk = await super().get()
+        if self.qsize() < _CHUNKS_MAX // 2:
             self._flow.resume_reading()
-        return piece
-
-
-# MERGED What a connection knows about its client: its address, its certificate, and whether it is local.
-# MERGED
-# MERGED The protocol of the connection puts this into the scope of each request.
-
-_CERTIFICATE: Final = "decube.certificate"
-_IS_OWNER: Final = "decube.owner"
+        return chunk
 
 
 def peer_extensions(transport: asyncio.BaseTransport) -> dict[str, Any]:
-    """Return the extensions for the requests of a connection."""
-    facts: dict[str, Any] = {}
+    """Return the peer's identity as extensions: its certificate, and whether it is the owner."""
+    identity: dict[str, Any] = {}
     tls = transport.get_extra_info("ssl_object")
     if tls is not None and (certificate := tls.getpeercert(binary_form=True)):
-        facts[_CERTIFICATE] = certificate
+        identity[_CERTIFICATE] = certificate
     connection = transport.get_extra_info("socket")
     if connection is not None and connection.family == socket.AF_UNIX:
-        facts[_IS_OWNER] = True
-    return facts
+        identity[_IS_OWNER] = True
+    return identity
 
 
 def address_of(scope: Scope) -> str:
@@ -118,24 +112,24 @@ def certificate_of(scope: Scope) -> bytes | None:
 
 
 def is_owner(scope: Scope) -> bool:
-    """Return whether the client used the socket that only the owner of the data can open."""
+    """Return whether the client used the Unix socket in the data directory."""
     return _IS_OWNER in _extensions(scope)
 
 
 def peer_identity_of(scope: Scope) -> dict[str, Any]:
-    """Return what identifies the client of a connection, for a later request in its name."""
+    """Return the extensions that identify the peer, to act on its behalf later."""
     extensions = _extensions(scope)
     return {name: extensions[name] for name in (_CERTIFICATE, _IS_OWNER) if name in extensions}
 
 
-def with_peer_identity(scope: HTTPScope, facts: Mapping[str, Any]) -> HTTPScope:
-    """Return the scope of a request that another client's facts identify."""
-    others = {
+def with_peer_identity(scope: HTTPScope, identity: Mapping[str, Any]) -> HTTPScope:
+    """Return a scope with the peer identity of another connection."""
+    unrelated = {
         name: value
         for name, value in _extensions(scope).items()
         if name not in (_CERTIFICATE, _IS_OWNER)
     }
-    return {**scope, "extensions": {**others, **facts}}
+    return {**scope, "extensions": {**unrelated, **identity}}
 
 
 def _extensions(scope: Scope) -> dict[str, Any]:

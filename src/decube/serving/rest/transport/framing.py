@@ -2,7 +2,7 @@
 
 * A target like `http://host/path` is the path, and its host replaces the `Host` field (3.2.2).
 * The server knows HTTP/1.0 and 1.1, and `chunked` as the only transfer coding (6.1).
-* A request to change to another protocol is a normal request.
+* A request to upgrade to another protocol is a normal request.
 * The end of a response of unknown length to HTTP/1.0 is the end of the connection (6.3).
 * If a client waits for `100 Continue` and gets another response, it may leave out the body. The
   connection ends, because the next bytes could be the body or a new request (RFC 9110, 10.1.1).
@@ -26,7 +26,7 @@ HeaderList = list[tuple[bytes, bytes]]
 
 
 class ProtocolError(NamedTuple):
-    """An error before there is a request for the application."""
+    """An error response that is sent before a request reaches the application."""
 
     status: int
     code: str
@@ -34,7 +34,7 @@ class ProtocolError(NamedTuple):
 
 
 def framing_error(method: bytes, version: str, headers: HeaderList) -> ProtocolError | None:
-    """Return the reason to refuse a request by its method, version and framing, or None."""
+    """Return the error for an unsupported method, HTTP version or framing, or None."""
     if method == b"CONNECT":
         return ProtocolError(501, "unimplemented", "this server is not a proxy")
     if not version.startswith("1."):
@@ -52,7 +52,7 @@ def framing_error(method: bytes, version: str, headers: HeaderList) -> ProtocolE
 
 
 def malformed(error: httptools.HttpParserError) -> ProtocolError:
-    """Return the refusal of bytes that are not a request, with the parser's reason."""
+    """Return the error for bytes that are not an HTTP request, with the parser's reason."""
     reason = str(error)
     if "PRI" in reason:
         return ProtocolError(505, "invalid", "HTTP/2 is not supported: use HTTP/1.1")
@@ -81,12 +81,12 @@ def origin_form(url: bytes, headers: HeaderList) -> bytes:
 
 
 def needs_closing(cycle: RequestResponseCycle) -> bool:
-    """Return whether a request may need `closing`."""
+    """Return whether the connection may have to close after the response; see `closing`."""
     return cycle.waiting_for_100_continue or cycle.scope["http_version"] == "1.0"
 
 
 def closing(cycle: RequestResponseCycle, app: ASGIApp) -> ASGIApp:
-    """Return the application with responses that end the connection where they must."""
+    """Wrap an application so that the connection closes where HTTP requires it."""
     is_unbounded = False
 
     async def send(message: Message) -> None:
@@ -99,7 +99,7 @@ def closing(cycle: RequestResponseCycle, app: ASGIApp) -> ASGIApp:
                 is_unbounded = True
                 cycle.chunked_encoding = False
         elif is_unbounded:
-            # uvicorn compares each piece with the rest of the announced length.
+            # uvicorn compares each chunk with the rest of the announced length.
             cycle.expected_content_length = len(cast("dict[str, bytes]", message)["body"])
         await cycle.send(message)  # type: ignore[arg-type]  # the same messages, typed twice
 
@@ -109,18 +109,14 @@ def closing(cycle: RequestResponseCycle, app: ASGIApp) -> ASGIApp:
     return run
 
 
-# MERGED Sends a complete response with one write.
-# MERGED
-# MERGED uvicorn writes the head and the body separately. Each write costs a TLS record, a system call, and a
-# MERGED wake-up of the client.
-
-
 def write_response(
     cycle: RequestResponseCycle, status: int, headers: HeaderList, body: bytes
 ) -> bool:
-    """Send a response whose `headers` have its length. Return False for uvicorn to send it.
+    """Send head and body with one write. Return False if uvicorn must send the response.
 
-    Only uvicorn handles connections that close or accept no bytes, HEAD, and malformed headers.
+    uvicorn writes them separately, and each write costs a TLS record, a system call and a wake-up
+    of the client. It still handles closing or stalled connections, HEAD, and malformed headers.
+    `headers` include the length.
     """
     if (
         cycle.response_started

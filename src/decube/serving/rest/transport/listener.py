@@ -34,17 +34,17 @@ if TYPE_CHECKING:
 
 KEEP_ALIVE_S: Final = 75.0
 _DATE_S: Final = 1.0
-"""How long responses have the same date."""
+"""How long the `Date` header is cached."""
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.api.rest")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerOptions:
-    """Address, limits and certificate; None for plain text."""
+    """The address, limits and certificate of a listener. No certificate means no TLS."""
 
     listen: Address
-    bounds: ConnectionLimits
+    limits: ConnectionLimits
     keep_alive_s: float = KEEP_ALIVE_S
     certificate: ServerCertificate | None = None
     handshake_timeout_s: float = 15.0
@@ -52,7 +52,7 @@ class ListenerOptions:
 
 
 class HttpListener:
-    """`start`, then `stop` once; both on the same event loop."""
+    """Serves an ASGI application. Call `start`, then `stop` once, on the same event loop."""
 
     def __init__(self, app: Callable[..., Awaitable[None]], options: ListenerOptions) -> None:
         self._app = app
@@ -62,7 +62,7 @@ class HttpListener:
         self._handshakes: Handshakes | None = None
         if options.certificate is not None:
             self._handshakes = Handshakes(
-                options.certificate, options.handshake_timeout_s, options.bounds.connections_max
+                options.certificate, options.handshake_timeout_s, options.limits.connections_max
             )
 
     async def start(self) -> Address:
@@ -88,19 +88,19 @@ class HttpListener:
         return Address(options.listen.host, listener.getsockname()[1])
 
     def _protocol(self) -> type[asyncio.Protocol]:
-        """Return the function by which uvicorn creates the protocol of a connection."""
-        make = functools.partial(BoundedHttpProtocol, self._options.bounds)
+        """Return uvicorn's protocol factory."""
+        make_protocol = functools.partial(BoundedHttpProtocol, self._options.limits)
         handshakes = self._handshakes
         if handshakes is None:
-            return cast("type[asyncio.Protocol]", make)
+            return cast("type[asyncio.Protocol]", make_protocol)
 
         def make_secure(**arguments: Any) -> TlsProtocol:  # noqa: ANN401 - uvicorn's own
-            return TlsProtocol(handshakes, functools.partial(make, **arguments))
+            return TlsProtocol(handshakes, functools.partial(make_protocol, **arguments))
 
         return cast("type[asyncio.Protocol]", make_secure)
 
     def _owner_listener(self) -> _OwnerListener | None:
-        """Return the Unix socket. A file system without sockets has only this disadvantage."""
+        """Open the owner's Unix socket, or log a warning if the file system has no sockets."""
         path = self._options.owner_socket
         if path is None:
             return None
@@ -110,8 +110,8 @@ class HttpListener:
             reason = system_reason(error)
             _log.warning("the owner's socket cannot be used", path=str(path), reason=reason)
             return None
-        make = functools.partial(BoundedHttpProtocol, self._options.bounds)
-        return _OwnerListener(listener, make)
+        make_protocol = functools.partial(BoundedHttpProtocol, self._options.limits)
+        return _OwnerListener(listener, make_protocol)
 
     async def stop(self, timeout_s: float) -> None:
         """Finish running requests for at most `timeout_s`, then close all connections."""
@@ -133,19 +133,19 @@ class _OwnerListener(NamedTuple):
     protocol: Callable[..., asyncio.Protocol]
 
 
-class _State(ServerState):
-    """What the connections of a server share. Its date is made when a response needs it."""
+class _ServerState(ServerState):
+    """uvicorn's shared state, with a `Date` header that is computed lazily."""
 
     def __init__(self) -> None:
         super().__init__()
-        self._dated_s = float("-inf")
+        self._date_updated_s = float("-inf")
 
     @property
     def default_headers(self) -> list[tuple[bytes, bytes]]:
         """The headers of all responses."""
         now_s = _CLOCK.monotonic_s()
-        if now_s - self._dated_s >= _DATE_S:
-            self._dated_s = now_s
+        if now_s - self._date_updated_s >= _DATE_S:
+            self._date_updated_s = now_s
             date = format_datetime(_CLOCK.now(), usegmt=True).encode()
             self._headers = [(b"date", date)]
         return self._headers
@@ -160,30 +160,32 @@ class _Server(uvicorn.Server):
 
     def __init__(self, config: uvicorn.Config, owner: _OwnerListener | None) -> None:
         super().__init__(config)
-        self.server_state = _State()
+        self.server_state = _ServerState()
         self._owner = owner
         self._listening = asyncio.Event()
-        self._ending = asyncio.Event()
+        self._should_stop = asyncio.Event()
 
     def end(self) -> None:
-        """Have `serve` close the connections and return."""
+        """Make `serve` close the connections and return."""
         self.should_exit = True
-        self._ending.set()
+        self._should_stop.set()
 
     async def main_loop(self) -> None:
-        await self._ending.wait()
+        await self._should_stop.wait()
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         await super().startup(sockets)
         if self._owner is not None:
-            make = functools.partial(
+            make_protocol = functools.partial(
                 self._owner.protocol,
                 config=self.config,
                 server_state=self.server_state,
                 app_state=self.lifespan.state,
             )
             loop = asyncio.get_running_loop()
-            server = await loop.create_unix_server(make, sock=self._owner.socket, **KEEP_FILE)
+            server = await loop.create_unix_server(
+                make_protocol, sock=self._owner.socket, **KEEP_FILE
+            )
             self.servers.append(server)  # uvicorn closes it with the others
         self._listening.set()
 

@@ -6,11 +6,11 @@
   watch never ends for this reason.
 * The request line and headers have a size limit (431). Bytes that are not HTTP get a 400.
 * A connection above `connections_max` gets a 503 and is closed.
-* An application can send a complete response with one write. It can break off a response that it
+* An application can send a complete response with one write. It can abort a response that it
   has started and cannot complete, and can use the connection for another protocol.
 * Errors that are sent here, without the application, have a request id and a date, too.
 
-Timers run only for unfinished requests. A request that arrives in one piece needs none.
+Timers run only for unfinished requests. A request that arrives in one read needs none.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from decube.serving.rest.errors import error_body
 from decube.serving.rest.transport.connection import (
-    BREAK_OFF,
+    ABORT,
     IS_CLOSING,
+    ON_DISCONNECT,
     RESPOND,
     TAKE_OVER,
-    WHEN_GONE,
-    Received,
+    ReceiveQueue,
     peer_extensions,
 )
 from decube.serving.rest.transport.framing import (
@@ -62,7 +62,7 @@ TCP_KEEP_ALIVE_IDLE_S = 60
 
 @dataclass(frozen=True, slots=True)
 class ConnectionLimits:
-    """The limits of a connection, which the module describes."""
+    """The timeouts and limits of connections; see the module's docstring."""
 
     timeout_s: float
     header_bytes_max: int
@@ -71,65 +71,65 @@ class ConnectionLimits:
     streamed_suffixes: tuple[bytes, ...]
 
 
-class _RefusedError(Exception):
-    """Ends parsing. httptools turns it into a parser error."""
+class _AbortParsingError(Exception):
+    """Aborts parsing from a callback. httptools turns it into a parser error."""
 
 
 class BoundedHttpProtocol(HttpToolsProtocol):
-    """One connection."""
+    """uvicorn's protocol for one connection, with `ConnectionLimits`."""
 
     def __init__(
         self,
-        bounds: ConnectionLimits,
+        limits: ConnectionLimits,
         config: Config,
         server_state: ServerState,
         app_state: dict[str, Any],
         _loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
         super().__init__(config, server_state, app_state, _loop)
-        self._bounds = bounds
+        self._limits = limits
         self._in_head = True
         self._in_message = False
         self._is_streamed = False
         self._head_bytes = 0
-        self._refusal: ProtocolError | None = None
+        self._protocol_error: ProtocolError | None = None
         self._request_deadline: asyncio.TimerHandle | None = None
         self._write_deadline: asyncio.TimerHandle | None = None
         self._unwritten = 0
         self._extensions: dict[str, Any] = {}
         self._received: asyncio.Queue[bytes] | None = None
-        self._when_gone: Callable[[], None] | None = None
-        self._answered: RequestResponseCycle | None = None
+        self._on_disconnect: Callable[[], None] | None = None
+        self._current_cycle: RequestResponseCycle | None = None
 
     # The connection
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Limit the number of connections."""
         transport = cast("asyncio.Transport", transport)
-        if len(self.connections) >= self._bounds.connections_max:
+        if len(self.connections) >= self._limits.connections_max:
             self.transport = transport
-            self._answer_and_close(503, "unavailable", "too many connections: try again")
+            self._respond_and_close(503, "unavailable", "too many connections: try again")
             return
         super().connection_made(transport)
         self._extensions = {
             **peer_extensions(transport),
-            BREAK_OFF: self._close,
+            ABORT: self._close,
             RESPOND: self._respond,
             TAKE_OVER: self._take_over,
             IS_CLOSING: transport.is_closing,
-            WHEN_GONE: self._call_when_gone,
+            ON_DISCONNECT: self._set_on_disconnect,
         }
-        _keep_alive(transport)
-        self._arm_request()
+        _enable_tcp_keep_alive(transport)
+        self._start_request_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel the timers."""
-        self._disarm_request()
-        self._disarm_write()
+        self._cancel_request_timer()
+        self._cancel_write_timer()
         self._extensions = {}  # they refer to this connection
-        self._pass_on(b"")
-        if self._when_gone is not None:
-            self._when_gone()
+        self._enqueue_received(b"")
+        if self._on_disconnect is not None:
+            self._on_disconnect()
         super().connection_lost(exc)
 
     # Reading
@@ -137,7 +137,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         """Parse, and set a deadline for the rest of an unfinished request."""
         if self._received is not None:
-            self._pass_on(data)
+            self._enqueue_received(data)
             return
         if self._in_head:
             self._head_bytes += len(data)
@@ -145,14 +145,14 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         self._parse(data)
         if self.transport.is_closing():
             return
-        if self._in_head and self._head_bytes > self._bounds.header_bytes_max:
-            self._refuse(self._headers_too_large())
+        if self._in_head and self._head_bytes > self._limits.header_bytes_max:
+            self._reject(self._headers_too_large())
         elif not self._in_message:
-            self._disarm_request()
+            self._cancel_request_timer()
         else:
             if self._is_streamed:
-                self._disarm_request()
-            self._arm_request()
+                self._cancel_request_timer()
+            self._start_request_timer()
 
     def _parse(self, data: bytes) -> None:
         while data:
@@ -164,7 +164,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
                 head = without_upgrade(self.parser, self.url, self.headers)
                 data = head + data[upgrade.args[0] :]
             except httptools.HttpParserError as error:
-                self._refuse(self._refusal or malformed(error))
+                self._reject(self._protocol_error or malformed(error))
                 return
             else:
                 return
@@ -176,15 +176,15 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         cast("dict[str, Any]", self.scope)["extensions"] = self._extensions
 
     def on_headers_complete(self) -> None:
-        """Refuse a head that is too large or has unsupported framing, and normalize the target."""
+        """Reject oversized headers and unsupported framing, and normalize the request target."""
         size = len(self.url) + sum(map(len, chain.from_iterable(self.headers)))
         version = self.parser.get_http_version()
-        refusal = framing_error(self.parser.get_method(), version, self.headers)
-        if size > self._bounds.header_bytes_max:
-            refusal = self._headers_too_large()
-        if refusal is not None:
-            self._refusal = refusal
-            raise _RefusedError
+        error = framing_error(self.parser.get_method(), version, self.headers)
+        if size > self._limits.header_bytes_max:
+            error = self._headers_too_large()
+        if error is not None:
+            self._protocol_error = error
+            raise _AbortParsingError
         if self.parser.should_upgrade():
             return
         if not self.url.startswith(b"/"):
@@ -192,7 +192,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         if version == "1.0":
             self.expect_100_continue = False
         self._in_head = False
-        self._is_streamed = self.url.partition(b"?")[0].endswith(self._bounds.streamed_suffixes)
+        self._is_streamed = self.url.partition(b"?")[0].endswith(self._limits.streamed_suffixes)
         super().on_headers_complete()
 
     def on_message_complete(self) -> None:
@@ -206,72 +206,76 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         super().on_message_complete()
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: ASGIApp) -> None:  # type: ignore[override]
-        self._answered = cycle
+        self._current_cycle = cycle
         if needs_closing(cycle):
             app = closing(cycle, app)
         super()._start_asgi_task(cycle, app)  # type: ignore[arg-type]  # the same type, defined twice
 
     def _respond(self, status: int, headers: HeaderList, body: bytes) -> bool:
-        return self._answered is not None and write_response(self._answered, status, headers, body)
+        return self._current_cycle is not None and write_response(
+            self._current_cycle, status, headers, body
+        )
 
     def _headers_too_large(self) -> ProtocolError:
-        limit = self._bounds.header_bytes_max
+        limit = self._limits.header_bytes_max
         return ProtocolError(
             431, "too_large", f"request line and headers have more than {limit} bytes"
         )
 
-    def _refuse(self, refusal: ProtocolError) -> None:
+    def _reject(self, error: ProtocolError) -> None:
         """Send an error and close, but not before the responses to earlier requests."""
         cycle = cast("RequestResponseCycle | None", self.cycle)
         if self._in_head and cycle is not None and not cycle.response_complete:
             cycle.keep_alive = False
         elif self.pipeline:
-            self._arm_request()
-        elif self._is_answering():
+            self._start_request_timer()
+        elif self._is_responding():
             self._close()
         else:
-            self._answer_and_close(*refusal)
+            self._respond_and_close(*error)
 
-    def _on_overdue(self) -> None:
+    def _on_request_timeout(self) -> None:
         self._request_deadline = None
         if self.transport.is_closing():
             return
         if self._is_streamed and self.flow.read_paused:
-            self._arm_request()
+            self._start_request_timer()
             return
-        if not self._in_message or self._is_answering():
+        if not self._in_message or self._is_responding():
             self._close()
             return
-        timeout_s = self._bounds.timeout_s
-        self._refuse(
+        timeout_s = self._limits.timeout_s
+        self._reject(
             ProtocolError(408, "timeout", f"the request did not arrive within {timeout_s:g} s")
         )
 
-    def _is_answering(self) -> bool:
+    def _is_responding(self) -> bool:
         cycle = cast("RequestResponseCycle | None", self.cycle)
         return cycle is not None and cycle.response_started and not cycle.response_complete
 
-    def _arm_request(self) -> None:
+    def _start_request_timer(self) -> None:
         if self._request_deadline is None:
-            self._request_deadline = self.loop.call_later(self._bounds.timeout_s, self._on_overdue)
+            self._request_deadline = self.loop.call_later(
+                self._limits.timeout_s, self._on_request_timeout
+            )
 
-    def _disarm_request(self) -> None:
+    def _cancel_request_timer(self) -> None:
         if self._request_deadline is not None:
             self._request_deadline.cancel()
             self._request_deadline = None
 
-    def _call_when_gone(self, callback: Callable[[], None] | None) -> None:
-        self._when_gone = callback
+    def _set_on_disconnect(self, callback: Callable[[], None] | None) -> None:
+        self._on_disconnect = callback
 
     def _take_over(self) -> asyncio.Queue[bytes]:
         cycle = self.cycle
         cycle.chunked_encoding = False
         # uvicorn compares the body with this length.
         cycle.expected_content_length = sys.maxsize
-        self._received = Received(self.flow)
+        self._received = ReceiveQueue(self.flow)
         return self._received
 
-    def _pass_on(self, data: bytes) -> None:
+    def _enqueue_received(self, data: bytes) -> None:
         if self._received is None:
             return
         self._received.put_nowait(data)
@@ -279,52 +283,52 @@ class BoundedHttpProtocol(HttpToolsProtocol):
     # Writing
 
     def pause_writing(self) -> None:
-        """Check from now on whether the client accepts bytes."""
+        """Start the timer that disconnects a stalled client."""
         super().pause_writing()
-        self._watch_writing()
+        self._start_write_timer()
 
     def resume_writing(self) -> None:
-        """Stop the check, because the client has accepted enough."""
-        self._disarm_write()
+        """Cancel the write timer, because the client reads again."""
+        self._cancel_write_timer()
         super().resume_writing()
 
     def on_response_complete(self) -> None:
-        """Check that the client accepts the last bytes of a connection that closes."""
+        """Start the write timer if the connection closes with unsent bytes."""
         super().on_response_complete()
         if self.transport.is_closing():
-            self._watch_writing()
+            self._start_write_timer()
 
     def timeout_keep_alive_handler(self) -> None:
         """Close an idle connection."""
         self._close()
 
-    def _watch_writing(self) -> None:
+    def _start_write_timer(self) -> None:
         self._unwritten = self.transport.get_write_buffer_size()
-        self._disarm_write()
+        self._cancel_write_timer()
         if self._unwritten:
             self._write_deadline = self.loop.call_later(
-                self._bounds.timeout_s, self._on_no_progress
+                self._limits.timeout_s, self._on_write_timeout
             )
 
-    def _disarm_write(self) -> None:
+    def _cancel_write_timer(self) -> None:
         if self._write_deadline is not None:
             self._write_deadline.cancel()
             self._write_deadline = None
 
-    def _on_no_progress(self) -> None:
+    def _on_write_timeout(self) -> None:
         self._write_deadline = None
         if self.transport.get_write_buffer_size() < self._unwritten:
-            self._watch_writing()
+            self._start_write_timer()
         else:
             self.transport.abort()
 
-    def _answer_and_close(self, status: int, code: str, message: str) -> None:
+    def _respond_and_close(self, status: int, code: str, message: str) -> None:
         body = error_body(code, message)
         head = [
             STATUS_LINE[status],
             *(b"%b: %b\r\n" % header for header in self.server_state.default_headers),
             b"content-type: application/json\r\nconnection: close\r\n",
-            b"x-request-id: %b\r\n" % self._bounds.new_request_id().encode(),
+            b"x-request-id: %b\r\n" % self._limits.new_request_id().encode(),
             b"content-length: %d\r\n" % len(body),
         ]
         if status == 503:  # noqa: PLR2004 - the status is its own name
@@ -336,10 +340,10 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         """Close when everything is sent, or abort if the client accepts nothing."""
         if not self.transport.is_closing():
             self.transport.close()
-        self._watch_writing()
+        self._start_write_timer()
 
 
-def _keep_alive(transport: asyncio.Transport) -> None:
+def _enable_tcp_keep_alive(transport: asyncio.Transport) -> None:
     """Let the kernel detect a client that vanished while nothing is sent to it."""
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family == socket.AF_UNIX:

@@ -31,14 +31,14 @@ if TYPE_CHECKING:
 _log = structlog.get_logger("decube.tls")
 
 _READ_BYTES: Final = 64 * 1024
-_PART_BYTES: Final = 32 * 1024
+_WRITE_BYTES_MAX: Final = 32 * 1024
 _BODY: Final = error_body(
     "tls_required", "this listener speaks TLS: write https:// instead of http://"
 )
 _CLOCK: Final = SystemClock()
 
 
-def _plain_answer() -> bytes:
+def _plain_http_response() -> bytes:
     """Return the response to plain HTTP."""
     return (
         b"HTTP/1.1 400 Bad Request\r\ndate: %b\r\ncontent-type: application/json\r\n"
@@ -49,66 +49,66 @@ def _plain_answer() -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Handshakes:
-    """Settings of a listener's handshakes, and the connections that are in one."""
+    """The handshake settings of a listener, and its connections that are in a handshake."""
 
     certificate: ServerCertificate
     timeout_s: float
-    number_max: int
+    count_max: int
     running: set[TlsProtocol] = field(default_factory=set)
 
 
 class TlsProtocol(asyncio.Protocol):
-    """The lower side of a connection, which the event loop calls."""
+    """The socket side of a TLS connection. It decrypts data for the HTTP protocol."""
 
     def __init__(self, handshakes: Handshakes, make_protocol: Callable[[], Any]) -> None:
         self._handshakes = handshakes
         self._make_protocol = make_protocol
-        self._upper: asyncio.Protocol | None = None
+        self._app_protocol: asyncio.Protocol | None = None
         self._deadline: asyncio.TimerHandle | None = None
-        self._began = False
+        self._has_received = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Wait for the handshake, unless too many connections do."""
-        self._lower = cast("asyncio.Transport", transport)
-        if len(self._handshakes.running) >= self._handshakes.number_max:
-            self._lower.abort()
+        """Start the handshake timer, or abort if too many handshakes are in progress."""
+        self._raw_transport = cast("asyncio.Transport", transport)
+        if len(self._handshakes.running) >= self._handshakes.count_max:
+            self._raw_transport.abort()
             return
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         context = self._handshakes.certificate.material.context
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._handshakes.running.add(self)
         loop = asyncio.get_running_loop()
-        self._deadline = loop.call_later(self._handshakes.timeout_s, self._lower.abort)
+        self._deadline = loop.call_later(self._handshakes.timeout_s, self._raw_transport.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify the protocol above, if there is one."""
+        """Notify the HTTP protocol, if there is one."""
         self._end_handshake()
-        if self._upper is not None:
-            self._upper.connection_lost(exc)
+        if self._app_protocol is not None:
+            self._app_protocol.connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """Continue the handshake, or decrypt data for the protocol above."""
-        if self._lower.is_closing():
+        """Continue the handshake, or decrypt data for the HTTP protocol."""
+        if self._raw_transport.is_closing():
             return
-        is_first, self._began = not self._began, True
+        is_first, self._has_received = not self._has_received, True
         if is_first and data[:1].isalpha():
             # HTTP requests start with a letter, and TLS records do not.
-            self._lower.write(_plain_answer())
-            self._lower.close()
+            self._raw_transport.write(_plain_http_response())
+            self._raw_transport.close()
             return
         self._incoming.write(data)
         try:
-            if self._upper is None:
-                self._shake_hands()
-            self.pass_up()
+            if self._app_protocol is None:
+                self._do_handshake()
+            self.deliver_plaintext()
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError as error:
-            client = self._lower.get_extra_info("peername")
+            client = self._raw_transport.get_extra_info("peername")
             _log.debug("a TLS handshake failed", client=client, reason=error.reason)
             # This sends the alert with the reason.
             self.flush()
-            self._lower.close()
+            self._raw_transport.close()
         else:
             self.flush()
 
@@ -116,20 +116,20 @@ class TlsProtocol(asyncio.Protocol):
         """Let the transport close. HTTP detects an incomplete message itself."""
 
     def pause_writing(self) -> None:
-        """Notify the protocol above, because the buffer is the socket's."""
-        if self._upper is not None:
-            self._upper.pause_writing()
+        """Notify the HTTP protocol, because the buffer is the socket's."""
+        if self._app_protocol is not None:
+            self._app_protocol.pause_writing()
 
     def resume_writing(self) -> None:
-        """Notify the protocol above."""
-        if self._upper is not None:
-            self._upper.resume_writing()
+        """Notify the HTTP protocol."""
+        if self._app_protocol is not None:
+            self._app_protocol.resume_writing()
 
-    def pass_up(self) -> None:
-        """Decrypt received data while the protocol above reads."""
-        upper, transport = self._upper, self._transport
-        while upper is not None and not transport.reading_paused:
-            if self._lower.is_closing():
+    def deliver_plaintext(self) -> None:
+        """Decrypt received data while the HTTP protocol reads."""
+        app_protocol, transport = self._app_protocol, self._transport
+        while app_protocol is not None and not transport.reading_paused:
+            if self._raw_transport.is_closing():
                 return
             try:
                 data = self._tls.read(_READ_BYTES)
@@ -138,16 +138,16 @@ class TlsProtocol(asyncio.Protocol):
             if not data:
                 transport.close()
                 return
-            upper.data_received(data)
+            app_protocol.data_received(data)
             if not self._incoming.pending and not self._tls.pending():
                 return  # without an exception, which takes longer than the read
 
     def flush(self) -> None:
         """Send encrypted data."""
         if self._outgoing.pending:
-            self._lower.write(self._outgoing.read())
+            self._raw_transport.write(self._outgoing.read())
 
-    def _shake_hands(self) -> None:
+    def _do_handshake(self) -> None:
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -155,9 +155,9 @@ class TlsProtocol(asyncio.Protocol):
             raise
         self._end_handshake()
         self.flush()
-        self._transport = _TlsTransport(self, self._lower, self._tls)
-        self._upper = cast("asyncio.Protocol", self._make_protocol())
-        self._upper.connection_made(self._transport)
+        self._transport = _TlsTransport(self, self._raw_transport, self._tls)
+        self._app_protocol = cast("asyncio.Protocol", self._make_protocol())
+        self._app_protocol.connection_made(self._transport)
 
     def _end_handshake(self) -> None:
         self._handshakes.running.discard(self)
@@ -167,61 +167,63 @@ class TlsProtocol(asyncio.Protocol):
 
 
 class _TlsTransport(asyncio.Transport):
-    """The upper side of a connection, to which the HTTP protocol writes."""
+    """The transport that the HTTP protocol writes to. It encrypts data for the socket."""
 
-    def __init__(self, protocol: TlsProtocol, lower: asyncio.Transport, tls: ssl.SSLObject) -> None:
+    def __init__(
+        self, protocol: TlsProtocol, raw_transport: asyncio.Transport, tls: ssl.SSLObject
+    ) -> None:
         super().__init__({"sslcontext": tls.context, "ssl_object": tls})
         self._protocol = protocol
-        self._lower = lower
+        self._raw_transport = raw_transport
         self._tls = tls
         self.reading_paused = False
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:  # noqa: ANN401 - asyncio's
-        """Return facts about TLS, or about the socket."""
-        own = super().get_extra_info(name)
-        return self._lower.get_extra_info(name, default) if own is None else own
+        """Return information about TLS, or else about the socket."""
+        value = super().get_extra_info(name)
+        return self._raw_transport.get_extra_info(name, default) if value is None else value
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and send, in parts: a buffer keeps the size of the largest part."""
-        if len(data) <= _PART_BYTES:
-            if data and not self._lower.is_closing():
+        """Encrypt and send in slices, because the buffer keeps the size of the largest write."""
+        if len(data) <= _WRITE_BYTES_MAX:
+            if data and not self._raw_transport.is_closing():
                 self._tls.write(data)
                 self._protocol.flush()
             return
-        rest = memoryview(data)
-        while rest and not self._lower.is_closing():
-            self._tls.write(rest[:_PART_BYTES])
+        remaining = memoryview(data)
+        while remaining and not self._raw_transport.is_closing():
+            self._tls.write(remaining[:_WRITE_BYTES_MAX])
             self._protocol.flush()
-            rest = rest[_PART_BYTES:]
+            remaining = remaining[_WRITE_BYTES_MAX:]
 
     def close(self) -> None:
         """End TLS, and close when everything is sent."""
-        if self._lower.is_closing():
+        if self._raw_transport.is_closing():
             return
         with contextlib.suppress(ssl.SSLError):
             self._tls.unwrap()
         self._protocol.flush()
-        self._lower.close()
+        self._raw_transport.close()
 
     def abort(self) -> None:
         """Close immediately."""
-        self._lower.abort()
+        self._raw_transport.abort()
 
     def is_closing(self) -> bool:
-        """Return whether it accepts no more data."""
-        return self._lower.is_closing()
+        """Return whether the transport is closing or closed."""
+        return self._raw_transport.is_closing()
 
     def get_write_buffer_size(self) -> int:
         """Return the number of unsent bytes."""
-        return self._lower.get_write_buffer_size()
+        return self._raw_transport.get_write_buffer_size()
 
     def pause_reading(self) -> None:
-        """Stop passing data to the protocol above."""
+        """Stop passing data to the HTTP protocol."""
         self.reading_paused = True
-        self._lower.pause_reading()
+        self._raw_transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """Pass data again, starting with data that is already here."""
+        """Resume reading, starting with data that is already buffered."""
         self.reading_paused = False
-        self._lower.resume_reading()
+        self._raw_transport.resume_reading()
         asyncio.get_running_loop().call_soon(self._protocol.data_received, b"")
