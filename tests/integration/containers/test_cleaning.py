@@ -10,8 +10,8 @@ from tests.support.images import Image
 
 from decube.containers.client import ContainerRuntime
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.agent.garbage_collection import Cleaning
-from decube.parts.orchestrator.agent.runtime.cri_config import Facts
+from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
+from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,12 +25,12 @@ def test_unused_images_go_but_not_that_of_all_pods(containerd: Containerd, tmp_p
 
     async def free() -> list[str]:
         runtime = ContainerRuntime(containerd.socket)
-        cleaning = Cleaning(runtime, Facts(tmp_path, 2**30, dns=()), SystemClock())
+        cleaning = NodeGarbageCollector(runtime, NodeConfig(tmp_path, 2**30, cluster_dns=()), SystemClock())
         try:
-            await cleaning.free(2**40)
+            await cleaning.free_space(2**40)
             names = [name for image in await runtime.images.all() for name in image.names]
             assert "localhost/other:1" in names, "a new image can stay for a while"
-            await cleaning.free(2**40)
+            await cleaning.free_space(2**40)
             return [name for image in await runtime.images.all() for name in image.names]
         finally:
             await runtime.close()

@@ -10,7 +10,7 @@ import pytest
 from tests.support.tools import require
 
 from decube.parts.orchestrator.agent.mounts import unmount
-from decube.parts.orchestrator.agent.volumes.local import Storage
+from decube.parts.orchestrator.agent.volumes.local import LocalVolumeStorage
 from decube.parts.orchestrator.agent.volumes.manager import remove_volumes
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def test_a_mount_deep_in_the_volume_of_a_pod_keeps_its_files(tmp_path: Path) -> 
 
 
 def test_a_local_volume_with_a_mount_is_not_deleted(tmp_path: Path) -> None:
-    storage = Storage(tmp_path)
+    storage = LocalVolumeStorage(tmp_path)
     with mounted(tmp_path / "disk", storage.path("data") / "disk") as file:
         with pytest.raises(OSError, match="another file system"):
             storage.remove("data")

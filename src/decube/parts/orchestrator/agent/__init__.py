@@ -1,1 +1,1 @@
-"""The agent of a node: it turns the node's pods into containers, as a client of the API."""
+"""The node agent, DeCube's kubelet. It runs the pods bound to its node; `process.py` wires it."""

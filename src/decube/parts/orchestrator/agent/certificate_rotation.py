@@ -1,7 +1,7 @@
-"""Keeps the client certificate of a running agent valid.
+"""Rotates the client certificate of a running agent.
 
-An agent that joined renews its own certificate. Any other gets its kubeconfig from elsewhere, as
-the server's own agent does, and follows changes of that file.
+An agent that joined with a token renews its own certificate. Any other agent, such as the one in a
+server, is given a kubeconfig and reloads it when it changes.
 """
 
 from __future__ import annotations
@@ -23,50 +23,50 @@ if TYPE_CHECKING:
     from decube.kit.certificates import CertificateFacts
     from decube.kit.clock import Clock
 
-_CHECK_S: Final = 5.0
-_RENEWAL_PAUSE_S: Final = 60.0
-"""Between two requests: if the clocks differ by months, each new certificate is due at once."""
-_METRIC: Final = "decube_agent_certificate_not_after_timestamp_seconds"
+_CHECK_INTERVAL_S: Final = 5.0
+_RENEWAL_INTERVAL_S_MIN: Final = 60.0
+"""The minimum time between renewals: with a badly skewed clock, each new certificate is due."""
+_EXPIRY_METRIC: Final = "decube_agent_certificate_not_after_timestamp_seconds"
 _log = structlog.get_logger("decube.agent")
 
 
 class Credentials:
-    """The certificate in a kubeconfig. With `node`, it is that node's, which renews it."""
+    """The client certificate in a kubeconfig. With `node`, it is renewed for that node."""
 
-    def __init__(self, access: ClientConfig, file: Path, clock: Clock, *, node: str = "") -> None:
+    def __init__(self, config: ClientConfig, file: Path, clock: Clock, *, node: str = "") -> None:
         """Read the file. Raises `Invalid`."""
-        self._access = access
+        self._config = config
         self._file = file
         self._clock = clock
         self._node = node
-        self._signature = self._look()
+        self._file_version = self._stat_version()
         self._certificate = self._load()
 
     async def run(self) -> None:
-        """Check the file and the wall clock until cancelled."""
+        """Reload and renew the certificate until cancelled."""
         while True:
-            pause_s = _CHECK_S
+            delay_s = _CHECK_INTERVAL_S
             try:
                 self.reload()
                 if await self.renew_if_due():
-                    pause_s = _RENEWAL_PAUSE_S
+                    delay_s = _RENEWAL_INTERVAL_S_MIN
             except DecubeError as error:
                 _log.error("the certificate cannot be renewed", error=self.explain(error).message)
-                pause_s = _RENEWAL_PAUSE_S
-            await self._clock.sleep(pause_s)
+                delay_s = _RENEWAL_INTERVAL_S_MIN
+            await self._clock.sleep(delay_s)
 
     async def renew_if_due(self) -> bool:
-        """Renew a node's certificate in its last third. Raises `DecubeError`."""
+        """Renew a node's certificate in the last third of its lifetime. Raises `DecubeError`."""
         if not (self._node and self._certificate and self._certificate.is_due(self._clock.now())):
             return False
-        await renew(self._access, self._node, self._file)
+        await renew(self._config, self._node, self._file)
         self.reload()
         return True
 
     def reload(self) -> None:
-        """Use the file if it has changed. Raises `Invalid`."""
-        if (signature := self._look()) != self._signature:
-            self._certificate, self._signature = self._load(), signature
+        """Reload the kubeconfig if it has changed. Raises `Invalid`."""
+        if (version := self._stat_version()) != self._file_version:
+            self._certificate, self._file_version = self._load(), version
 
     def explain(self, error: DecubeError) -> DecubeError:
         """Return an error that names an expired certificate as the cause, if there is one."""
@@ -84,20 +84,21 @@ class Credentials:
         """Return the expiry in Prometheus' text format."""
         if self._certificate is None:
             return ""
-        return f"# TYPE {_METRIC} gauge\n{_METRIC} {self._certificate.not_after.timestamp():.0f}\n"
+        expiry_s = self._certificate.not_after.timestamp()
+        return f"# TYPE {_EXPIRY_METRIC} gauge\n{_EXPIRY_METRIC} {expiry_s:.0f}\n"
 
     def _load(self) -> CertificateFacts | None:
-        """Let new connections present the certificate of the file."""
+        """Load the kubeconfig's certificate into the TLS context, for new connections."""
         certificate, key = read_client_certificate(self._file)
-        context = self._access.destination.context
+        context = self._config.destination.context
         if context is None or not (certificate and key):
             return None
         load_client_certificate(context, certificate, key)
         return facts_of(read_certificates(certificate)[0])
 
-    def _look(self) -> tuple[int, int] | None:
+    def _stat_version(self) -> tuple[int, int] | None:
         try:
-            found = self._file.stat()
+            stat = self._file.stat()
         except OSError:
             return None
-        return found.st_ino, found.st_mtime_ns
+        return stat.st_ino, stat.st_mtime_ns

@@ -61,7 +61,7 @@ class ApiEventSink:
         }
 
 
-class Events:
+class NodeEventRecorder:
     """Records Events about this node, its pods and their containers."""
 
     def __init__(self, api: KubernetesClient, clock: Clock, node: str) -> None:

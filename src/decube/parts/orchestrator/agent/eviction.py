@@ -1,7 +1,10 @@
-"""Frees a machine that runs out of memory, disk or processes, before the kernel does it by force.
+"""The eviction manager: fails pods under node pressure, or above their storage limits.
 
-While something is short, the node has a condition that keeps new pods away, and pods end one after
-the other: first those that use more than they requested, then the least important ones.
+While memory, disk or PIDs are low, the node has a pressure condition that keeps new pods away, and
+pods are evicted one at a time: first those that exceed their requests, then by priority.
+
+The kernel does not enforce `ephemeral-storage` limits, so usage is measured: a container's logs and
+writable layer, and the pod's `emptyDir` volumes.
 """
 
 from __future__ import annotations
@@ -13,175 +16,188 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.host_stats import is_short, read_memory, used_bytes
+from decube.parts.orchestrator.agent.host_stats import has_disk_pressure, read_memory, used_bytes
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     CONTAINER_NAME_LABEL,
     POD_NAME_LABEL,
     POD_NAMESPACE_LABEL,
     POD_UID_LABEL,
-    log_directory,
 )
-from decube.parts.orchestrator.agent.runtime.plan import ENDED
+from decube.parts.orchestrator.agent.runtime.logs import log_directory
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    is_terminating,
+    key_of,
+    uid_of,
+)
+from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY, is_active, phase_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from decube.containers.types import ContainerStats
-    from decube.parts.orchestrator.agent.pods.context import Node
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
+    from decube.parts.orchestrator.model.api import Pod
 
-MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
-_MEMORY_BYTES_MIN: Final = 100 * 2**20
-_PIDS_MIN: Final = 0.05
-_CHECK_S: Final = 10.0
-_CRITICAL: Final = 2_000_000_000
-"""Pods with this priority stay: the node does not work without them."""
-_TITLES: Final = {MEMORY: "memory", DISK: "ephemeral-storage", PIDS: "pids"}
+MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
+_AVAILABLE_MEMORY_BYTES_MIN: Final = 100 * 2**20
+_FREE_PIDS_FRACTION_MIN: Final = 0.05
+_PRESSURE_CHECK_INTERVAL_S: Final = 10.0
+
+_RESOURCE_NAMES: Final = {
+    MEMORY_PRESSURE: "memory",
+    DISK_PRESSURE: "ephemeral-storage",
+    PID_PRESSURE: "pids",
+}
 _LIMIT_CHECK_INTERVAL_S: Final = 30.0
 _log = structlog.get_logger("decube.agent")
 
 
-def shortages(directory: Path) -> frozenset[str]:
-    """Return the conditions of what is short on this machine."""
-    found = set()
-    if read_memory().available_bytes < _MEMORY_BYTES_MIN:
-        found.add(MEMORY)
-    if is_short(directory):
-        found.add(DISK)
+def pressure_conditions(directory: Path) -> frozenset[str]:
+    """Return the node's current pressure conditions, such as `MemoryPressure`."""
+    conditions = set()
+    if read_memory().available_bytes < _AVAILABLE_MEMORY_BYTES_MIN:
+        conditions.add(MEMORY_PRESSURE)
+    if has_disk_pressure(directory):
+        conditions.add(DISK_PRESSURE)
     running = int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
-    if running > (1 - _PIDS_MIN) * int(Path("/proc/sys/kernel/pid_max").read_text()):
-        found.add(PIDS)
-    return frozenset(found)
+    if running > (1 - _FREE_PIDS_FRACTION_MIN) * int(Path("/proc/sys/kernel/pid_max").read_text()):
+        conditions.add(PID_PRESSURE)
+    return frozenset(conditions)
 
 
-async def evict_when_short(
-    node: Node,
+async def evict_under_pressure(
+    node: NodeContext,
     directory: Path,
-    pods: Callable[[], Iterable[Object]],
-    make_room: Callable[[], Awaitable[None]],
+    pods: Callable[[], Iterable[Pod]],
+    reclaim_disk: Callable[[], Awaitable[None]],
 ) -> None:
-    """End pods while the machine is short of something, until cancelled.
+    """Evict a pod for each pressure condition every 10 seconds, until cancelled.
 
-    `make_room` frees what no pod needs on the disk.
+    Under disk pressure, `reclaim_disk` is tried first.
     """
     while True:
-        await node.clock.sleep(_CHECK_S)
-        for shortage in (MEMORY, DISK, PIDS):
-            if shortage not in shortages(directory):
+        await node.clock.sleep(_PRESSURE_CHECK_INTERVAL_S)
+        for condition in (MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE):
+            if condition not in pressure_conditions(directory):
                 continue
             try:
-                if shortage == DISK:
-                    await make_room()
-                    if DISK not in shortages(directory):
+                if condition == DISK_PRESSURE:
+                    await reclaim_disk()
+                    if DISK_PRESSURE not in pressure_conditions(directory):
                         continue
-                await _evict(node, shortage, pods())
+                await _relieve_pressure(node, condition, pods())
             except DecubeError as error:
-                _log.warning("no pod could be ended", shortage=shortage, error=error.message)
+                _log.warning("cannot evict a pod", condition=condition, error=error.message)
 
 
-async def _evict(node: Node, shortage: str, pods: Iterable[Object]) -> None:
-    """End the first pod that has to go."""
-    used: dict[tuple[str, str], int] = {}
-    for use in await node.runtime.list_stats():
-        place = (use.labels.get(POD_NAMESPACE_LABEL, ""), use.labels.get(POD_NAME_LABEL, ""))
-        used[place] = used.get(place, 0) + _amount(use, shortage)
+async def _relieve_pressure(node: NodeContext, condition: str, pods: Iterable[Pod]) -> None:
+    """Measure the usage of the starved resource, and evict the first pod in eviction order."""
+    used: dict[ObjectKey, int] = {}
+    for stats in await node.runtime.list_stats():
+        key = (stats.labels.get(POD_NAMESPACE_LABEL, ""), stats.labels.get(POD_NAME_LABEL, ""))
+        used[key] = used.get(key, 0) + _usage_of(stats, condition)
     pods = list(pods)
-    for one in pods if shortage == DISK else ():
-        place = (one["metadata"]["namespace"], one["metadata"]["name"])
-        files = [log_directory(one, node.facts.logs), *empty_directories(node, one).values()]
-        used[place] = used.get(place, 0) + await asyncio.to_thread(used_bytes, *files)
-    pod = first_to_go(pods, used, shortage)
+    for candidate in pods if condition == DISK_PRESSURE else ():
+        key = key_of(candidate)
+        directories = [
+            log_directory(candidate, node.config.log_root),
+            *_empty_dir_paths(node, candidate).values(),
+        ]
+        used[key] = used.get(key, 0) + await asyncio.to_thread(used_bytes, *directories)
+    pod = first_to_evict(pods, used, condition)
     if pod is not None:
-        await evict(node, pod, f"The node was low on resource: {_TITLES[shortage]}.")
+        await _evict(node, pod, f"The node was low on resource: {_RESOURCE_NAMES[condition]}.")
 
 
-async def evict(node: Node, pod: Object, text: str) -> None:
-    """Let a pod fail, after which its worker stops it. Raises `DecubeError`."""
-    node.events.record(pod, "Evicted", text, is_warning=True)
-    status = {"phase": "Failed", "reason": "Evicted", "message": text}
-    await node.write_status(pod, {**pod.get("status", {}), **status})
+async def _evict(node: NodeContext, pod: Pod, message: str) -> None:
+    """Mark a pod as `Failed` with the reason `Evicted`. Raises `DecubeError`."""
+    node.events.record(pod, "Evicted", message, is_warning=True)
+    await node.fail_pod(pod, "Evicted", message)
 
 
-def first_to_go(
-    pods: Iterable[Object], used: Mapping[tuple[str, str], int], shortage: str
-) -> Object | None:
-    """Return the pod that ends first, None if all that run are needed."""
+def first_to_evict(
+    pods: Iterable[Pod], used: Mapping[ObjectKey, int], condition: str
+) -> Pod | None:
+    """Return the pod to evict first, None if all active pods are critical."""
 
-    def rank(pod: Object) -> tuple[bool, int, int]:
-        place = (pod["metadata"]["namespace"], pod["metadata"]["name"])
-        beyond = used.get(place, 0) - _requested(pod, _TITLES[shortage])
-        return (beyond <= 0, pod["spec"].get("priority", 0), -beyond)
+    def rank(pod: Pod) -> tuple[bool, int, int]:
+        key = key_of(pod)
+        above_request = used.get(key, 0) - _requested(pod, _RESOURCE_NAMES[condition])
+        return (above_request <= 0, pod["spec"].get("priority", 0), -above_request)
 
     candidates = [
         pod
         for pod in pods
-        if pod.get("status", {}).get("phase") not in ENDED
-        and not pod["metadata"].get("deletionTimestamp")
-        and pod["spec"].get("priority", 0) < _CRITICAL
+        if is_active(pod) and pod["spec"].get("priority", 0) < SYSTEM_CRITICAL_PRIORITY
     ]
     return min(candidates, key=rank, default=None)
 
 
-def empty_directories(node: Node, pod: Object) -> dict[str, Path]:
-    """Return the `emptyDir` volumes of a pod that are on the disk, by name."""
+def _empty_dir_paths(node: NodeContext, pod: Pod) -> dict[str, Path]:
+    """Return the paths of a pod's disk-backed `emptyDir` volumes, by name."""
     return {
-        one["name"]: node.volumes.place(pod, one["name"])
-        for one in pod["spec"].get("volumes", ())
-        if "emptyDir" in one and not one["emptyDir"].get("medium")
+        volume["name"]: node.volumes.volume_path(pod, volume["name"])
+        for volume in pod["spec"].get("volumes", ())
+        if "emptyDir" in volume and not volume["emptyDir"].get("medium")
     }
 
 
-def _amount(use: ContainerStats, shortage: str) -> int:
-    """Return what a container uses. For processes only the priority counts, as for a kubelet."""
-    return {MEMORY: use.memory_bytes, DISK: use.disk_bytes}.get(shortage, 0)
+def _usage_of(stats: ContainerStats, condition: str) -> int:
+    """Return a container's usage of the starved resource; 0 for PIDs, where priority decides."""
+    return {MEMORY_PRESSURE: stats.memory_bytes, DISK_PRESSURE: stats.disk_bytes}.get(condition, 0)
 
 
-def _requested(pod: Object, resource: str) -> int:
+def _requested(pod: Pod, resource: str) -> int:
     return sum(
-        parse_quantity(str(one.get("resources", {}).get("requests", {}).get(resource, "0"))).value
-        for one in pod["spec"]["containers"]
+        parse_quantity(
+            str(container.get("resources", {}).get("requests", {}).get(resource, "0"))
+        ).value
+        for container in pod["spec"]["containers"]
     )
 
 
-async def evict_beyond_limits(node: Node, pods: Callable[[], Iterable[Object]]) -> None:
-    """Measure the pods that have limits, until cancelled."""
+async def enforce_storage_limits(node: NodeContext, pods: Callable[[], Iterable[Pod]]) -> None:
+    """Evict pods above their storage limits until cancelled, like `localStorageEviction`."""
     while True:
         await node.clock.sleep(_LIMIT_CHECK_INTERVAL_S)
         try:
-            limited = [pod for pod in pods() if _is_limited(pod)]
-            uses = await node.runtime.list_stats() if limited else []
+            limited = [pod for pod in pods() if _has_storage_limits(pod)]
+            stats = await node.runtime.list_stats() if limited else []
             for pod in limited:
-                if text := await asyncio.to_thread(_measure, node, pod, uses):
-                    await evict(node, pod, text)
+                if message := await asyncio.to_thread(_check_storage, node, pod, stats):
+                    await _evict(node, pod, message)
         except DecubeError as error:
-            _log.warning("the limits of storage are checked later", error=error.message)
+            _log.warning("cannot check ephemeral storage limits", error=error.message)
 
 
-def _is_limited(pod: Object) -> bool:
-    is_running = pod.get("status", {}).get("phase") == "Running"
-    if not is_running or "deletionTimestamp" in pod["metadata"]:
+def _has_storage_limits(pod: Pod) -> bool:
+    if phase_of(pod) != "Running" or is_terminating(pod):
         return False
-    return bool(_of_volumes(pod)) or any(_of_containers(pod).values())
+    return bool(_empty_dir_limits(pod)) or any(_container_limits(pod).values())
 
 
-def _measure(node: Node, pod: Object, uses: Iterable[ContainerStats]) -> str:
-    logs = log_directory(pod, node.facts.logs)
-    containers = {name: used_bytes(logs / name) for name in _of_containers(pod)}
-    for use in uses:
-        name = use.labels.get(CONTAINER_NAME_LABEL, "")
-        if use.labels.get(POD_UID_LABEL) == pod["metadata"]["uid"] and name in containers:
-            containers[name] += use.disk_bytes
-    volumes = {name: used_bytes(place) for name, place in empty_directories(node, pod).items()}
-    return excess(pod, containers, volumes)
+def _check_storage(node: NodeContext, pod: Pod, all_stats: Iterable[ContainerStats]) -> str:
+    """Measure a pod's ephemeral storage. Return the eviction message, "" if within limits."""
+    logs = log_directory(pod, node.config.log_root)
+    containers = {name: used_bytes(logs / name) for name in _container_limits(pod)}
+    for stats in all_stats:
+        name = stats.labels.get(CONTAINER_NAME_LABEL, "")
+        if stats.labels.get(POD_UID_LABEL) == uid_of(pod) and name in containers:
+            containers[name] += stats.disk_bytes
+    volumes = {name: used_bytes(path) for name, path in _empty_dir_paths(node, pod).items()}
+    return exceeded_storage_limit(pod, containers, volumes)
 
 
-def excess(pod: Object, containers: Mapping[str, int], volumes: Mapping[str, int]) -> str:
-    """Return which limit a pod exceeds with these numbers of bytes, "" if none."""
-    for name, limit in _of_volumes(pod).items():
+def exceeded_storage_limit(
+    pod: Pod, containers: Mapping[str, int], volumes: Mapping[str, int]
+) -> str:
+    """Return the eviction message for a limit that the given byte counts exceed, or ""."""
+    for name, limit in _empty_dir_limits(pod).items():
         if 0 < _bytes(limit) < volumes.get(name, 0):
             return f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}".'
-    limits = _of_containers(pod)
+    limits = _container_limits(pod)
     for name, limit in limits.items():
         if 0 < _bytes(limit) < containers.get(name, 0):
             return f'Container {name} exceeded its local ephemeral storage limit "{limit}".'
@@ -191,16 +207,22 @@ def excess(pod: Object, containers: Mapping[str, int], volumes: Mapping[str, int
     return ""
 
 
-def _of_volumes(pod: Object) -> dict[str, str]:
-    found = {one["name"]: one.get("emptyDir", {}) for one in pod["spec"].get("volumes", ())}
-    return {name: one["sizeLimit"] for name, one in found.items() if one.get("sizeLimit")}
-
-
-def _of_containers(pod: Object) -> dict[str, str]:
-    """Return the limits of all containers, "" for none."""
+def _empty_dir_limits(pod: Pod) -> dict[str, str]:
+    """Return the `sizeLimit` of each `emptyDir` volume that has one."""
     return {
-        one["name"]: one.get("resources", {}).get("limits", {}).get("ephemeral-storage", "")
-        for one in (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
+        volume["name"]: limit
+        for volume in pod["spec"].get("volumes", ())
+        if (limit := volume.get("emptyDir", {}).get("sizeLimit"))
+    }
+
+
+def _container_limits(pod: Pod) -> dict[str, str]:
+    """Return the `ephemeral-storage` limit of each container, "" if it has none."""
+    return {
+        container["name"]: container.get("resources", {})
+        .get("limits", {})
+        .get("ephemeral-storage", "")
+        for container in (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
     }
 
 

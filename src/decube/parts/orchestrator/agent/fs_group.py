@@ -1,4 +1,4 @@
-"""Gives the files of a volume to the group of a pod, as kubelet does."""
+"""Applies a pod's `fsGroup` to the files of a volume, like the kubelet's `SetVolumeOwnership`."""
 
 from __future__ import annotations
 
@@ -10,29 +10,29 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from pathlib import Path
 
-_FILE: Final = 0o660
-_DIRECTORY: Final = _FILE | 0o110 | stat.S_ISGID
+_FILE_MODE: Final = 0o660
+_DIRECTORY_MODE: Final = _FILE_MODE | 0o110 | stat.S_ISGID
 
 
-def give_to_group(volume: Path, group: int, *, is_checked: bool) -> None:
-    """Change all files, and the directory itself at last.
+def apply_fs_group(volume: Path, group: int, *, on_root_mismatch: bool) -> None:
+    """Make all files writable for a group, and change the root last. Raises `OSError`.
 
-    With `is_checked` nothing is done if that directory is right. Raises `OSError`.
+    With `on_root_mismatch`, nothing is changed if the root already has that group and mode.
     """
     root = volume.stat()
-    is_right = root.st_gid == group and root.st_mode & _DIRECTORY == _DIRECTORY
-    if is_checked and is_right:
+    root_matches = root.st_gid == group and root.st_mode & _DIRECTORY_MODE == _DIRECTORY_MODE
+    if on_root_mismatch and root_matches:
         return
-    for place, directories, files in os.walk(volume, topdown=False):
+    for directory, directories, files in os.walk(volume, topdown=False):
         for name in (*files, *directories):
             with suppress(FileNotFoundError):
-                _give(os.path.join(place, name), group)  # noqa: PTH118 - there can be many
-    _give(str(volume), group)
+                _change_group(os.path.join(directory, name), group)  # noqa: PTH118 - faster than pathlib
+    _change_group(str(volume), group)
 
 
-def _give(path: str, group: int) -> None:
+def _change_group(path: str, group: int) -> None:
     status = os.lstat(path)
     os.chown(path, -1, group, follow_symlinks=False)
     if not stat.S_ISLNK(status.st_mode):
-        added = _DIRECTORY if stat.S_ISDIR(status.st_mode) else _FILE
+        added = _DIRECTORY_MODE if stat.S_ISDIR(status.st_mode) else _FILE_MODE
         os.chmod(path, stat.S_IMODE(status.st_mode) | added)  # noqa: PTH101

@@ -1,4 +1,4 @@
-"""Limits the space that logs and images take on a node."""
+"""Frees the node's disk: rotates container logs, and garbage collects unused images."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.host_stats import missing_bytes
+from decube.parts.orchestrator.agent.host_stats import bytes_to_reclaim
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 
 if TYPE_CHECKING:
@@ -18,97 +18,104 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import Image
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.runtime.cri_config import Facts
+    from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 
-_CHECK_S: Final = 10.0
+_INTERVAL_S: Final = 10.0
 _LOG_BYTES_MAX: Final = 10 * 2**20
-_LOGS_MAX: Final = 5
+_LOG_FILES_MAX: Final = 5
 _log = structlog.get_logger("decube.agent")
 
 
-class Cleaning:
-    """Rotates logs, and removes images that no container uses."""
+class NodeGarbageCollector:
+    """Does the work of the kubelet's `ContainerLogManager` and `ImageGCManager`."""
 
-    def __init__(self, runtime: ContainerRuntime, facts: Facts, clock: Clock) -> None:
+    def __init__(self, runtime: ContainerRuntime, config: NodeConfig, clock: Clock) -> None:
         self._runtime = runtime
-        self._logs = facts.logs
+        self._log_root = config.log_root
         self._clock = clock
-        self._used_s: dict[str, float] = {}
+        self._last_used_s: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Clean until cancelled."""
+        """Rotate logs, and remove images if their filesystem is too full, until cancelled."""
         while True:
-            await self._clock.sleep(_CHECK_S)
+            await self._clock.sleep(_INTERVAL_S)
             try:
                 await self._rotate_logs()
-                if missing := missing_bytes(await self._runtime.images.directory()):
-                    await self.free(missing)
+                if missing := bytes_to_reclaim(await self._runtime.images.directory()):
+                    await self.free_space(missing)
             except DecubeError as error:
-                _log.warning("this node cannot be cleaned", error=error.message)
+                _log.warning("log rotation or image GC failed", error=error.message)
 
     async def _rotate_logs(self) -> None:
-        """Begin a new file for each long log of a running container."""
-        large = await asyncio.to_thread(_large_logs, self._logs)
+        """Rotate the logs of running containers that exceed 10 MiB."""
+        large = await asyncio.to_thread(_large_logs, self._log_root)
         if not large:
             return
-        for run in await self._runtime.list_containers():
-            uid = run.labels.get(POD_UID_LABEL)
-            if run.state != "running" or not uid:
+        for instance in await self._runtime.list_containers():
+            uid = instance.labels.get(POD_UID_LABEL)
+            if instance.state != "running" or not uid:
                 continue
             for file in large:
-                is_own = file.stem == str(run.attempt) and file.parent.name == run.name
-                if is_own and file.parent.parent.name.endswith(f"_{uid}"):
+                is_its_log = (
+                    file.stem == str(instance.attempt) and file.parent.name == instance.name
+                )
+                if is_its_log and file.parent.parent.name.endswith(f"_{uid}"):
                     _rotate(file)
-                    await self._runtime.reopen_log(run.id)
+                    await self._runtime.reopen_log(instance.id)
 
-    async def make_room(self) -> None:
-        """Remove unused images before pods have to go. Raises `DecubeError`."""
-        missing = missing_bytes(await self._runtime.images.directory())
-        await self.free(missing, is_urgent=True)
+    async def reclaim_disk(self) -> None:
+        """Remove unused images under disk pressure, before any eviction. Raises `DecubeError`."""
+        missing = bytes_to_reclaim(await self._runtime.images.directory())
+        await self.free_space(missing, is_urgent=True)
 
-    async def free(self, wanted_bytes: int, *, is_urgent: bool = False) -> None:
-        """Remove unused images until so much is free, first those that were used longest ago.
+    async def free_space(self, bytes_to_free: int, *, is_urgent: bool = False) -> None:
+        """Remove unused images, least recently used first, like the kubelet's `freeSpace`.
 
-        Unless it is urgent, an image has to be seen twice: a pod may start soon with a new one.
+        Unless `is_urgent`, an image that is seen for the first time stays: a pod may be about to
+        use it.
         """
         images, now_s = await self._runtime.images.all(), self._clock.monotonic_s()
-        known = {image.id for image in images} if is_urgent else set(self._used_s)
+        candidates = {image.id for image in images} if is_urgent else set(self._last_used_s)
         in_use = {run.image_id for run in await self._runtime.list_containers()}
-        if of_pods := await self._runtime.sandbox_image():
-            in_use.add(of_pods.id)
+        if sandbox_image := await self._runtime.sandbox_image():
+            in_use.add(sandbox_image.id)
         for image in images:
-            if image.id in in_use or image.id not in self._used_s:
-                self._used_s[image.id] = now_s
-        unused = [one for one in images if one.id in known - in_use and not one.is_pinned]
-        for image in chosen(unused, self._used_s, wanted_bytes):
-            _log.info("an unused image is removed", image=(*image.names, image.id)[0])
+            if image.id in in_use or image.id not in self._last_used_s:
+                self._last_used_s[image.id] = now_s
+        unused = [
+            image for image in images if image.id in candidates - in_use and not image.is_pinned
+        ]
+        for image in images_to_remove(unused, self._last_used_s, bytes_to_free):
+            _log.info("removing an unused image", image=(*image.names, image.id)[0])
             await self._runtime.images.remove(image.id)
-            self._used_s.pop(image.id, None)
+            self._last_used_s.pop(image.id, None)
 
 
-def chosen(images: list[Image], used_s: dict[str, float], wanted_bytes: int) -> list[Image]:
-    """Return the images that have to go, first those that were used longest ago."""
-    found = []
-    for image in sorted(images, key=lambda one: used_s.get(one.id, 0.0)):
-        if wanted_bytes <= 0:
+def images_to_remove(
+    images: list[Image], last_used_s: dict[str, float], bytes_to_free: int
+) -> list[Image]:
+    """Return the least recently used images whose sizes add up to `bytes_to_free`."""
+    selected = []
+    for image in sorted(images, key=lambda candidate: last_used_s.get(candidate.id, 0.0)):
+        if bytes_to_free <= 0:
             break
-        found.append(image)
-        wanted_bytes -= image.size_bytes
-    return found
+        selected.append(image)
+        bytes_to_free -= image.size_bytes
+    return selected
 
 
 def _large_logs(logs: Path) -> list[Path]:
-    found: list[Path] = []
-    with suppress(FileNotFoundError):  # a pod was just removed: the others have their turn later
+    large: list[Path] = []
+    with suppress(FileNotFoundError):  # A pod was just removed; the next pass gets the rest.
         files = logs.glob("*/*/*.log")
-        found.extend(file for file in files if file.stat().st_size > _LOG_BYTES_MAX)
-    return found
+        large.extend(file for file in files if file.stat().st_size > _LOG_BYTES_MAX)
+    return large
 
 
 def _rotate(file: Path) -> None:
-    """Give a log another name, and remove the oldest ones."""
-    old = sorted(file.parent.glob(f"{file.name}.*"), key=lambda one: int(one.suffix[1:]))
+    """Rename a log to the next numbered suffix, and delete the oldest rotated files."""
+    old = sorted(file.parent.glob(f"{file.name}.*"), key=lambda rotated: int(rotated.suffix[1:]))
     last = int(old[-1].suffix[1:]) if old else 0
     file.rename(file.with_name(f"{file.name}.{last + 1}"))
-    for one in old[: max(0, len(old) + 2 - _LOGS_MAX)]:
-        one.unlink(missing_ok=True)
+    for rotated in old[: max(0, len(old) + 2 - _LOG_FILES_MAX)]:
+        rotated.unlink(missing_ok=True)

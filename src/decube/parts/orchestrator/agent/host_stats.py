@@ -1,6 +1,6 @@
-"""When a disk counts as full.
+"""The host's memory and disk usage, and the thresholds for disk pressure and image GC.
 
-A share of the disk decides, as for a kubelet, but on a large disk 10 GiB are enough.
+As in the kubelet, thresholds are fractions of the filesystem, but they are capped for large disks.
 """
 
 from __future__ import annotations
@@ -11,57 +11,65 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 _GIB: Final = 2**30
-_SHORT, _FULL, _ENOUGH = (0.10, 10 * _GIB), (0.15, 15 * _GIB), (0.20, 20 * _GIB)
-"""The free space below which pods end, and below which unused images go until the last one."""
-_FILES_MIN: Final = 0.05
+_EVICTION_THRESHOLD, _GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (
+    (0.10, 10 * _GIB),
+    (0.15, 15 * _GIB),
+    (0.20, 20 * _GIB),
+)
+"""The free space below which pods are evicted, image GC starts, and image GC stops."""
+_FREE_INODES_FRACTION_MIN: Final = 0.05
 _BLOCK_BYTES: Final = 512
 
 
-def is_short(directory: Path) -> bool:
-    """Return whether a disk has too little space or too few files left for more pods."""
+def has_disk_pressure(directory: Path) -> bool:
+    """Return whether a filesystem is below the eviction threshold for space or inodes."""
     disk = os.statvfs(directory)
-    files_short = disk.f_files and disk.f_favail < _FILES_MIN * disk.f_files
-    return bool(_free(disk) < _limit(disk, _SHORT) or files_short)
+    lacks_inodes = disk.f_files and disk.f_favail < _FREE_INODES_FRACTION_MIN * disk.f_files
+    return bool(_free_bytes(disk) < _threshold_bytes(disk, _EVICTION_THRESHOLD) or lacks_inodes)
 
 
-def missing_bytes(directory: Path) -> int:
-    """Return how much must be freed on a disk; 0 if it is not too full."""
+def bytes_to_reclaim(directory: Path) -> int:
+    """Return how many bytes image GC must free on a filesystem, 0 if it has enough space."""
     disk = os.statvfs(directory if directory.exists() else "/")
-    free = _free(disk)
-    return _limit(disk, _ENOUGH) - free if free < _limit(disk, _FULL) else 0
+    free = _free_bytes(disk)
+    return (
+        _threshold_bytes(disk, _GC_STOP_THRESHOLD) - free
+        if free < _threshold_bytes(disk, _GC_START_THRESHOLD)
+        else 0
+    )
 
 
 def used_bytes(*directories: Path) -> int:
-    """Return the space that the files below directories take. Links are not followed."""
-    total, left = 0, [str(one) for one in directories]
-    while left:
-        with suppress(OSError), os.scandir(left.pop()) as entries:  # Containers change them.
+    """Return the disk usage of directories, like `du`. Symbolic links are not followed."""
+    total, pending = 0, [str(directory) for directory in directories]
+    while pending:
+        with suppress(OSError), os.scandir(pending.pop()) as entries:  # Files can vanish meanwhile.
             for entry in entries:
                 with suppress(OSError):
                     total += entry.stat(follow_symlinks=False).st_blocks * _BLOCK_BYTES
                     if entry.is_dir(follow_symlinks=False):
-                        left.append(entry.path)
+                        pending.append(entry.path)
     return total
 
 
-def _free(disk: os.statvfs_result) -> int:
+def _free_bytes(disk: os.statvfs_result) -> int:
     return disk.f_bavail * disk.f_frsize
 
 
-def _limit(disk: os.statvfs_result, limit: tuple[float, int]) -> int:
-    share, bytes_max = limit
-    return min(round(share * disk.f_blocks * disk.f_frsize), bytes_max)
+def _threshold_bytes(disk: os.statvfs_result, threshold: tuple[float, int]) -> int:
+    fraction, bytes_max = threshold
+    return min(round(fraction * disk.f_blocks * disk.f_frsize), bytes_max)
 
 
-class Memory(NamedTuple):
-    """How much there is, and how much programs can still get."""
+class HostMemory(NamedTuple):
+    """The host's `MemTotal` and `MemAvailable`."""
 
     total_bytes: int
     available_bytes: int
 
 
-def read_memory() -> Memory:
-    """Ask the kernel."""
+def read_memory() -> HostMemory:
+    """Read `/proc/meminfo`."""
     lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
-    found = {words[0]: int(words[1]) * 1024 for words in lines}
-    return Memory(found["MemTotal:"], found["MemAvailable:"])
+    fields = {words[0]: int(words[1]) * 1024 for words in lines}
+    return HostMemory(fields["MemTotal:"], fields["MemAvailable:"])

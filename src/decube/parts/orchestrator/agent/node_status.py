@@ -1,4 +1,4 @@
-"""Keeps the Node of this machine: it registers, renews its lease, and reports its status."""
+"""Registers this host's Node, renews its Lease and reports its status, as the kubelet does."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import platform
 import socket
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import structlog
 
@@ -16,10 +16,16 @@ from decube.containers.image_import import ARCHITECTURES
 from decube.kit.errors import AlreadyExists, DecubeError
 from decube.kit.own_address import default_route_host
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.agent.eviction import DISK, MEMORY, PIDS, shortages
+from decube.parts.orchestrator.agent.eviction import (
+    DISK_PRESSURE,
+    MEMORY_PRESSURE,
+    PID_PRESSURE,
+    pressure_conditions,
+)
 from decube.parts.orchestrator.agent.host_stats import read_memory
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
@@ -38,36 +44,43 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.informer import SharedInformer
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.events import Events
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.events import NodeEventRecorder
+    from decube.parts.orchestrator.model.api import (
+        Lease,
+        Node,
+        NodeCondition,
+        NodeStatus,
+        NodeSystemInfo,
+    )
     from decube.parts.orchestrator.node_state.problems import NodeProblems, Problem
 
-_LOOK_S: Final = 0.5
-"""The time between looks while the container runtime has a problem, such as no network yet."""
-_STATUS_S: Final = 300.0
-"""An unchanged status is written again after this time."""
-_RESERVED: Final = 100 * 2**20
-"""The memory that pods cannot have."""
-_KI: Final = 1024
+_NOT_READY_INTERVAL_S: Final = 0.5
+"""The update interval while the runtime is not ready, as before the pod network is configured."""
+_REPORT_INTERVAL_S: Final = 300.0
+"""An unchanged status is written again after this time, like `nodeStatusReportFrequency`."""
+_RESERVED_MEMORY_BYTES: Final = 100 * 2**20
+"""The memory that is not allocatable to pods."""
+_KIB: Final = 1024
 PODS_MAX: Final = 110
+_PRESSURE_RESOURCES: Final = {MEMORY_PRESSURE: "Memory", DISK_PRESSURE: "Disk", PID_PRESSURE: "PID"}
 _log = structlog.get_logger("decube.agent")
 
 
-class Registration:
-    """The node in the API."""
+class NodeStatusUpdater:
+    """Keeps the Node and its Lease up to date."""
 
-    def __init__(  # noqa: PLR0913 - what the agent decides
+    def __init__(  # noqa: PLR0913 - the agent's wiring
         self,
         api: KubernetesClient,
         runtime: ContainerRuntime,
-        machine: Machine,
-        nodes: SharedInformer,
+        machine: NodeHost,
+        nodes: SharedInformer[Node],
         clock: Clock,
         *,
         problems: NodeProblems,
-        events: Events,
+        events: NodeEventRecorder,
     ) -> None:
-        """`nodes` has the node as others see it."""
+        """`nodes` is an informer of this node only."""
         self._api = api
         self._nodes = nodes
         self._runtime = runtime
@@ -76,57 +89,62 @@ class Registration:
         self._problems = problems
         self._events = events
         self._logged: dict[Problem, str] = {}
-        self._announced: dict[Problem, str] = {}
-        self._said: Any = None
-        self._said_s = 0.0
-        self._lease: Object | None = None
-        self._is_well = self._was_well = False
-        self._is_known = False
+        self._recorded: dict[Problem, str] = {}
+        self._reported_conditions: list[NodeCondition] | None = None
+        self._reported_at_s = 0.0
+        self._lease: Lease | None = None
+        self._is_ready = self._was_ready = False
+        self._is_registered = False
 
-    async def register(self) -> Object:
-        """Create the node, or take over the one with this name. Raises `DecubeError`."""
+    async def register(self) -> None:
+        """Create the Node, or update the status of an existing one. Raises `DecubeError`."""
         machine = self._machine
-        annotations = {SUPPORTS_LOCAL_VOLUMES: "local"}
-        metadata = {"name": machine.name, "labels": machine.labels(), "annotations": annotations}
         status = self._status(await self._runtime_problems())
-        node = {"metadata": metadata, "spec": {}, "status": status}
+        node: Node = {
+            "metadata": {
+                "name": machine.name,
+                "labels": machine.labels(),
+                "annotations": {SUPPORTS_LOCAL_VOLUMES: "local"},
+            },
+            "spec": {},
+            "status": status,
+        }
         try:
-            found: Object = await self._api.call("POST", NODES.path(), node)
+            await self._api.create(NODES, "", node)
         except AlreadyExists:
-            found = await self._write_status(status)
-        self._is_known = True
-        return found
+            await self._write_status(status)
+        self._is_registered = True
 
     def allocatable(self) -> dict[str, str]:
-        """Return what pods can have, with the resources that others have added to the Node."""
-        seen = self._nodes.objects.get(("", self._machine.name), {})
-        return {**seen.get("status", {}).get("allocatable", {}), **self._machine.allocatable()}
+        """Return `status.allocatable`, including extended resources that others have added."""
+        node = self._nodes.objects.get(("", self._machine.name), {})
+        return {**node.get("status", {}).get("allocatable", {}), **self._machine.allocatable()}
 
     async def run(self, ready: Callable[[], None]) -> None:
-        """Renew the lease and report changes until cancelled. Says when pods can come."""
-        is_lost = False
+        """Renew the Lease and report changes until cancelled. Call `ready` on first readiness."""
+        is_failing = False
         while True:
             try:
-                if not self._is_known:
+                if not self._is_registered:
                     await self.register()
-                await self._renew()
-                await self._report()
-                is_lost = False
-                if self._is_well and not self._was_well:
-                    self._was_well = True
+                await self._renew_lease()
+                await self._report_status()
+                is_failing = False
+                if self._is_ready and not self._was_ready:
+                    self._was_ready = True
                     ready()
             except DecubeError as error:
-                if not is_lost:
-                    _log.warning("the server does not hear this node", error=error.message)
-                is_lost, self._lease = True, None
-            await self._pause()
+                if not is_failing:
+                    _log.warning("cannot update the node's lease or status", error=error.message)
+                is_failing, self._lease = True, None
+            await self._wait_for_next_update()
 
-    async def _pause(self) -> None:
-        """Wait for the next renewal, or for a change of the problems."""
-        await self._clock.sleep(_LOOK_S)
-        if self._is_well:
+    async def _wait_for_next_update(self) -> None:
+        """Wait for the next Lease renewal, or until the node's problems change."""
+        await self._clock.sleep(_NOT_READY_INTERVAL_S)
+        if self._is_ready:
             with suppress(TimeoutError):
-                async with asyncio.timeout(RENEW_INTERVAL_S - _LOOK_S):
+                async with asyncio.timeout(RENEW_INTERVAL_S - _NOT_READY_INTERVAL_S):
                     await self._problems.changed.wait()
         self._problems.changed.clear()
         for problem, message in self._problems.messages.items():
@@ -134,81 +152,83 @@ class Registration:
                 _log.warning("this node has a problem", reason=problem.reason, error=message)
         self._logged = dict(self._problems.messages)
 
-    async def _renew(self) -> None:
+    async def _renew_lease(self) -> None:
         name, now = self._machine.name, self._clock.now()
         lease = self._lease or await ensure_lease(self._api, new_lease(name, now))
         self._lease = await renew_lease(self._api, lease, now)
 
-    async def _report(self) -> None:
-        """Write the status if something but its times has changed, or after five minutes.
+    async def _report_status(self) -> None:
+        """Write the status if a condition has changed, or after five minutes.
 
-        The server can have another one: it marks silent nodes, and it can have been restored.
+        It is also compared with the API's version, which the node lifecycle controller or a restore
+        may have changed.
         """
         problems = await self._runtime_problems()
-        self._is_well = not problems
+        self._is_ready = not problems
         status = self._status(problems)
-        said = [_without_times(condition) for condition in status["conditions"]]
-        now_s, seen = self._clock.monotonic_s(), self._seen_conditions()
-        is_current = said == self._said and all(
-            not seen or _without_times(find_condition(seen, condition["type"])) == condition
-            for condition in said
+        conditions = [_without_timestamps(condition) for condition in status["conditions"]]
+        now_s, observed = self._clock.monotonic_s(), self._observed_conditions()
+        is_current = conditions == self._reported_conditions and all(
+            not observed
+            or _without_timestamps(find_condition(observed, condition["type"])) == condition
+            for condition in conditions
         )
-        if not is_current or now_s - self._said_s >= _STATUS_S:
+        if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
             await self._write_status(status)
-            self._said, self._said_s = said, now_s
-        self._announce()
+            self._reported_conditions, self._reported_at_s = conditions, now_s
+        self._record_problem_events()
 
-    def _seen_conditions(self) -> list[Object]:
-        seen = self._nodes.objects.get(("", self._machine.name), {})
-        return seen.get("status", {}).get("conditions") or []
+    def _observed_conditions(self) -> list[NodeCondition]:
+        node = self._nodes.objects.get(("", self._machine.name), {})
+        return node.get("status", {}).get("conditions") or []
 
-    def _status(self, runtime_problems: dict[str, str]) -> Object:
-        """Return the status. A condition keeps the time of its last transition."""
-        now, seen = self._clock.now(), self._seen_conditions()
+    def _status(self, runtime_problems: dict[str, str]) -> NodeStatus:
+        """Return the node's status. Unchanged conditions keep their `lastTransitionTime`."""
+        now, observed = self._clock.now(), self._observed_conditions()
         status = self._machine.status(runtime_problems, now)
-        times = dict.fromkeys(("lastHeartbeatTime", "lastTransitionTime"), rfc3339(now))
-        # Scripts take the last condition for `Ready`, as it is with kubelet.
-        status["conditions"][:0] = ({**found, **times} for found in self._problems.conditions())
+        times = _timestamps(now)
+        # `Ready` stays the last condition, as with the kubelet: scripts rely on that.
+        status["conditions"][:0] = [{**problem, **times} for problem in self._problems.conditions()]
         for condition in status["conditions"]:
-            before = find_condition(seen, condition["type"])
-            if before.get("status") == condition["status"] and before.get("lastTransitionTime"):
-                condition["lastTransitionTime"] = before["lastTransitionTime"]
+            old = find_condition(observed, condition["type"])
+            if old.get("status") == condition["status"] and old.get("lastTransitionTime"):
+                condition["lastTransitionTime"] = old["lastTransitionTime"]
         return status
 
-    def _announce(self) -> None:
+    def _record_problem_events(self) -> None:
         """Record an event for each problem that is new, has changed or is gone."""
         current = dict(self._problems.messages)
         for problem, message in current.items():
-            if self._announced.get(problem) != message:
+            if self._recorded.get(problem) != message:
                 self._events.record_for_node(problem.reason, message, is_warning=True)
-        for problem in self._announced.keys() - current.keys():
+        for problem in self._recorded.keys() - current.keys():
             self._events.record_for_node("ProblemResolved", f"{problem.reason} is resolved")
-        self._announced = current
+        self._recorded = current
 
     async def _runtime_problems(self) -> dict[str, str]:
-        """Return why no pod can start now."""
+        """Return the runtime's failed conditions, which make the node `NotReady`."""
         try:
             return await self._runtime.failed_conditions()
         except DecubeError as error:
-            return {"RuntimeReady": f"the container runtime does not answer: {error.message}"}
+            return {"RuntimeReady": f"the container runtime does not respond: {error.message}"}
 
-    async def _write_status(self, status: Object) -> Object:
+    async def _write_status(self, status: NodeStatus) -> None:
         path = NODES.path(name=self._machine.name, subresource="status")
-        found: Object = await self._api.call(
-            "PATCH",
-            path,
-            {"status": status},
-            media_type="application/strategic-merge-patch+json",
-        )
-        return found
+        media_type = "application/strategic-merge-patch+json"
+        await self._api.call("PATCH", path, {"status": status}, media_type=media_type)
 
 
-def _without_times(condition: Object) -> Object:
-    return {name: value for name, value in condition.items() if not name.endswith("Time")}
+def _timestamps(now: datetime) -> NodeCondition:
+    return {"lastHeartbeatTime": rfc3339(now), "lastTransitionTime": rfc3339(now)}
 
 
-class Machine(NamedTuple):
-    """A node. `directory` has its pods, and decides about the free disk."""
+def _without_timestamps(condition: NodeCondition) -> NodeCondition:
+    fields = {name: value for name, value in condition.items() if not name.endswith("Time")}
+    return cast("NodeCondition", fields)
+
+
+class NodeHost(NamedTuple):
+    """The host of a node. The filesystem of `directory` provides its ephemeral storage."""
 
     name: str
     address: str
@@ -217,75 +237,81 @@ class Machine(NamedTuple):
 
     @property
     def memory_bytes(self) -> int:
-        """The memory of the machine."""
+        """The total memory of the host."""
         return read_memory().total_bytes
 
     def labels(self) -> dict[str, str]:
-        """Return the labels that each node has."""
+        """Return the well-known labels that the kubelet sets."""
         architecture = _architecture()
         return {
             "kubernetes.io/arch": architecture,
-            "kubernetes.io/hostname": self.name,
+            LABEL_HOSTNAME: self.name,
             "kubernetes.io/os": "linux",
             "beta.kubernetes.io/arch": architecture,
             "beta.kubernetes.io/os": "linux",
         }
 
     def capacity(self) -> dict[str, str]:
-        """Return what the machine has."""
+        """Return `status.capacity`."""
         disk = os.statvfs(self.directory)
         return {
             "cpu": str(os.cpu_count() or 1),
-            "ephemeral-storage": f"{disk.f_blocks * disk.f_frsize // _KI}Ki",
-            "memory": f"{self.memory_bytes // _KI}Ki",
+            "ephemeral-storage": f"{disk.f_blocks * disk.f_frsize // _KIB}Ki",
+            "memory": f"{self.memory_bytes // _KIB}Ki",
             "pods": str(PODS_MAX),
         }
 
     def allocatable(self) -> dict[str, str]:
-        """Return what pods can have."""
-        return {**self.capacity(), "memory": f"{(self.memory_bytes - _RESERVED) // _KI}Ki"}
+        """Return `status.allocatable`: the capacity minus the reserved memory."""
+        return {
+            **self.capacity(),
+            "memory": f"{(self.memory_bytes - _RESERVED_MEMORY_BYTES) // _KIB}Ki",
+        }
 
-    def status(self, problems: dict[str, str], now: datetime) -> dict[str, Any]:
-        """Return the status. `problems` are those of the container runtime."""
+    def status(self, problems: dict[str, str], now: datetime) -> NodeStatus:
+        """Return the node's status. `problems` are the runtime's failed conditions."""
         return {
             "capacity": self.capacity(),
             "allocatable": self.allocatable(),
-            "conditions": list(self._conditions(problems, rfc3339(now))),
+            "conditions": self._conditions(problems, now),
             "addresses": [
                 {"type": "InternalIP", "address": self.address},
                 {"type": "Hostname", "address": self.name},
             ],
-            "nodeInfo": self._about(),
+            "nodeInfo": self._system_info(),
         }
 
-    def _conditions(self, problems: dict[str, str], now: str) -> list[dict[str, str]]:
-        reason, text = "KubeletReady", "the agent and the container runtime are ready"
+    def _conditions(self, problems: dict[str, str], now: datetime) -> list[NodeCondition]:
+        reason, message = "KubeletReady", "the agent and the container runtime are ready"
         if problems:
-            reason, text = "KubeletNotReady", "; ".join(problems.values())
-        times = {"lastHeartbeatTime": now, "lastTransitionTime": now}
-        short = shortages(self.directory)
-        found = [
-            {
-                "type": kind,
-                "status": "True" if kind in short else "False",
-                **times,
-                "reason": f"KubeletHas{'Insufficient' if kind in short else 'Sufficient'}{what}",
-                "message": f"there is {'not ' if kind in short else ''}enough of it",
-            }
-            for kind, what in ((MEMORY, "Memory"), (DISK, "Disk"), (PIDS, "PID"))
-        ]
+            reason, message = "KubeletNotReady", "; ".join(problems.values())
+        times = _timestamps(now)
+        pressures = pressure_conditions(self.directory)
+        conditions: list[NodeCondition] = []
+        for condition_type, resource in _PRESSURE_RESOURCES.items():
+            is_low = condition_type in pressures
+            conditions.append(
+                {
+                    "type": condition_type,
+                    "status": "True" if is_low else "False",
+                    **times,
+                    "reason": f"KubeletHas{'Insufficient' if is_low else 'Sufficient'}{resource}",
+                    "message": f"there is {'not ' if is_low else ''}enough of it",
+                }
+            )
         status = "False" if problems else "True"
         return [
-            *found,
-            {"type": "Ready", "status": status, **times, "reason": reason, "message": text},
+            *conditions,
+            {"type": "Ready", "status": status, **times, "reason": reason, "message": message},
         ]
 
-    def _about(self) -> dict[str, str]:
+    def _system_info(self) -> NodeSystemInfo:
         system = platform.freedesktop_os_release() if Path("/etc/os-release").exists() else {}
         return {
-            "machineID": _text("/etc/machine-id"),
-            "systemUUID": _text("/sys/class/dmi/id/product_uuid") or _text("/etc/machine-id"),
-            "bootID": _text("/proc/sys/kernel/random/boot_id"),
+            "machineID": _read_or_empty("/etc/machine-id"),
+            "systemUUID": _read_or_empty("/sys/class/dmi/id/product_uuid")
+            or _read_or_empty("/etc/machine-id"),
+            "bootID": _read_or_empty("/proc/sys/kernel/random/boot_id"),
             "kernelVersion": platform.release(),
             "osImage": system.get("PRETTY_NAME", "Linux"),
             "containerRuntimeVersion": self.runtime,
@@ -297,12 +323,12 @@ class Machine(NamedTuple):
 
 
 def own_name() -> str:
-    """Return the name of this machine as a node can have it."""
+    """Return the hostname as a valid node name."""
     return socket.gethostname().lower().replace("_", "-")
 
 
 def own_address(server: Destination) -> str:
-    """Return the address from which this machine reaches a server. Sends nothing."""
+    """Return the source IP of the route to a server, or else of the default route."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
         probe.connect((server.host, server.port or 443))
         address = str(probe.getsockname()[0])
@@ -315,7 +341,7 @@ def _architecture() -> str:
     return ARCHITECTURES.get(platform.machine(), platform.machine())
 
 
-def _text(file: str) -> str:
+def _read_or_empty(file: str) -> str:
     try:
         return Path(file).read_text().strip()
     except OSError:

@@ -1,4 +1,4 @@
-"""What an agent was started with."""
+"""The command-line options and environment variables of an agent."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import msgspec
 
 
 class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """How an agent runs. If it `has_joined`, the certificate in `kubeconfig` is its own.
+    """The configuration of an agent. With `has_joined`, it renews the certificate in `kubeconfig`.
 
-    `heartbeats` is a server with Mube's interface that wants to know this node. `reported`
-    replaces fields of what that interface says about the node.
+    `heartbeats` is the address of a server with Mube's API, to which the node sends heartbeats.
+    `reported` overrides fields of the node's status in that API.
     """
 
     name: str

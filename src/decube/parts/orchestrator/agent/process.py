@@ -22,22 +22,21 @@ from decube.kit.supervision import run_supervised
 from decube.kit.until_signal import run_until_signal
 from decube.parts.orchestrator.agent.api_servers import Servers
 from decube.parts.orchestrator.agent.certificate_rotation import Credentials
-from decube.parts.orchestrator.agent.csi.mounter import Csi
-from decube.parts.orchestrator.agent.eviction import evict_beyond_limits, evict_when_short
-from decube.parts.orchestrator.agent.garbage_collection import Cleaning
+from decube.parts.orchestrator.agent.csi.mounter import CsiPlugin
+from decube.parts.orchestrator.agent.eviction import enforce_storage_limits, evict_under_pressure
+from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
 from decube.parts.orchestrator.agent.health import send_heartbeats, serve_health
 from decube.parts.orchestrator.agent.network.policies import Policies
 from decube.parts.orchestrator.agent.network.running import Network
 from decube.parts.orchestrator.agent.network.setup import is_free
-from decube.parts.orchestrator.agent.node_status import PODS_MAX, Machine, Registration
-from decube.parts.orchestrator.agent.pods.admission import Admission
-from decube.parts.orchestrator.agent.pods.context import Node
-from decube.parts.orchestrator.agent.pods.manager import Pods
-from decube.parts.orchestrator.agent.pods.manifests import Manifests
-from decube.parts.orchestrator.agent.pods.static_pods import StaticPods
-from decube.parts.orchestrator.agent.references import References
+from decube.parts.orchestrator.agent.node_status import PODS_MAX, NodeHost, NodeStatusUpdater
+from decube.parts.orchestrator.agent.pods.admission import NodeAdmission
+from decube.parts.orchestrator.agent.pods.context import NodeContext
+from decube.parts.orchestrator.agent.pods.manager import PodManager
+from decube.parts.orchestrator.agent.pods.static_pods import ManifestDirectory, StaticPods
+from decube.parts.orchestrator.agent.references import ReferencedObjects
 from decube.parts.orchestrator.agent.resource_metrics import report_usage
-from decube.parts.orchestrator.agent.runtime.cri_config import Facts
+from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 from decube.parts.orchestrator.agent.streams.tasks import Tasks
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
 from decube.parts.orchestrator.model.kinds import NODES
@@ -83,40 +82,43 @@ async def _run(access: ClientConfig, options: AgentOptions, ready: Callable[[], 
     await containerd.ensure()
     api, runtime = KubernetesClient(access), ContainerRuntime(options.containerd)
     version = (await runtime.version()).replace(" ", "://", 1)
-    machine = Machine(options.name, options.address, version, options.data)
-    facts = Facts(options.logs, machine.memory_bytes, dns=(DNS_ADDRESS,))
+    machine = NodeHost(options.name, options.address, version, options.data)
+    facts = NodeConfig(options.logs, machine.memory_bytes, cluster_dns=(DNS_ADDRESS,))
     objects = ServiceInformers(api)
-    manifests = Manifests(options.static_pods, options.name, clock)
+    manifests = ManifestDirectory(options.static_pods, options.name, clock)
     problems, policies = NodeProblems(owns_network=is_free(options.cni)), None
     if problems.owns_network:
         policies = Policies(api, access, runtime, options.name, clock, problems=problems)
-    references = References(api, objects.services, machine.allocatable(), clock)
-    csi = Csi(api, references, options, clock)
+    references = ReferencedObjects(api, objects.services, machine.allocatable(), clock)
+    csi = CsiPlugin(api, references, options, clock)
     local = LocalVolumes(api, options.name, options.data, problems)
-    node = Node(
+    node = NodeContext(
         api,
         runtime,
         clock,
         references=references,
         policies=policies,
-        static=StaticPods(api, manifests, options.name),
+        static_pods=StaticPods(api, manifests, options.name),
         name=options.name,
         address=options.address,
-        facts=facts,
+        config=facts,
         directory=options.data,
         csi=csi.volumes,
         local=local,
     )
     nodes = _own_node(api, options.name)
-    registration = Registration(
+    registration = NodeStatusUpdater(
         api, runtime, machine, nodes, clock, problems=problems, events=node.events
     )
-    pods = Pods(api, node, Admission(options.unsafe_sysctls, registration.allocatable))
+    pods = PodManager(api, node, NodeAdmission(options.unsafe_sysctls, registration.allocatable))
     credentials = Credentials(
         access, options.kubeconfig, clock, node=options.name if options.has_joined else ""
     )
     await _register(registration, manifests, credentials)
-    cleaning, network = Cleaning(runtime, facts, clock), Network(api, options, problems, clock)
+    cleaning, network = (
+        NodeGarbageCollector(runtime, facts, clock),
+        Network(api, options, problems, clock),
+    )
     about = _about(options, version, access)
     work: dict[str, Work] = {
         "registration": partial(registration.run, ready),
@@ -125,8 +127,10 @@ async def _run(access: ClientConfig, options: AgentOptions, ready: Callable[[], 
         "servers": partial(servers.follow, objects),
         "events": node.events.run,
         "pods": pods.run,
-        "pressure": partial(evict_when_short, node, options.data, pods.all, cleaning.make_room),
-        "storage-limits": partial(evict_beyond_limits, node, pods.all),
+        "pressure": partial(
+            evict_under_pressure, node, options.data, pods.bound_pods, cleaning.reclaim_disk
+        ),
+        "storage-limits": partial(enforce_storage_limits, node, pods.bound_pods),
         "volumes": node.volumes.run,
         "local-volumes": partial(local.run, nodes),
         "csi": csi.run,
@@ -140,7 +144,7 @@ async def _run(access: ClientConfig, options: AgentOptions, ready: Callable[[], 
     try:
         await _run_together(work | _optional_work(options, about, containerd, clock))
     finally:
-        node.probes.close()
+        node.prober.close()
         await runtime.close()
         api.close()
 
@@ -164,7 +168,7 @@ def _optional_work(
 
 
 async def _register(
-    registration: Registration, manifests: Manifests, credentials: Credentials
+    registration: NodeStatusUpdater, manifests: ManifestDirectory, credentials: Credentials
 ) -> None:
     """Register the node, later if it has static pods and no server. Raises `DecubeError`."""
     try:

@@ -1,11 +1,12 @@
-"""Reads the objects that pods refer to."""
+"""Reads the API objects that pods reference: ConfigMaps, Secrets, tokens, claims and more."""
 
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict
 
 from decube.kit.errors import NotFound, Unavailable
+from decube.parts.orchestrator.model.api import Pod
 from decube.parts.orchestrator.model.kinds import (
     CONFIG_MAPS,
     CSI_DRIVERS,
@@ -16,6 +17,13 @@ from decube.parts.orchestrator.model.kinds import (
     SERVICE_ACCOUNTS,
     VOLUME_ATTACHMENTS,
 )
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    key_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.volumes import is_bound_to
 
 if TYPE_CHECKING:
@@ -25,146 +33,172 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        ConfigMap,
+        CSIDriver,
+        PersistentVolume,
+        PersistentVolumeClaim,
+        Pod,
+        Secret,
+        Service,
+        TokenRequestSpec,
+        VolumeAttachment,
+    )
 
-_SOURCES: Final = {
-    "configMap": CONFIG_MAPS,
-    "secret": SECRETS,
-}
-_TOKENS_MAX: Final = 10_000
-_RENEWED: Final = 0.8
-"""The share of its time after which a token is replaced."""
-
-
-class NotConfigured(NotFound):
-    """A pod refers to something that does not exist yet."""
-
-
-class Token(NamedTuple):
-    """A token of a service account, and when it expires."""
-
-    text: str
-    expires: str
+_CACHED_TOKENS_MAX: Final = 10_000
+_TOKEN_REFRESH_FRACTION: Final = 0.8
+"""A token is replaced after this fraction of its lifetime."""
 
 
-class Claimed(NamedTuple):
-    """A claim and its persistent volume."""
-
-    claim: Object
-    volume: Object
+class PodConfigError(NotFound):
+    """A pod references a missing object, or needs a feature that this node does not support."""
 
 
-class References:
-    """ConfigMaps and Secrets as they are now, and all Services."""
+class OptionalReference(TypedDict, total=False):
+    """The fields shared by all references to a ConfigMap or Secret, such as `SecretEnvSource`."""
+
+    name: str
+    optional: bool
+
+
+class ServiceAccountToken(NamedTuple):
+    """A token from a `TokenRequest`, and its `expirationTimestamp`."""
+
+    token: str
+    expiration_timestamp: str
+
+
+class BoundClaim(NamedTuple):
+    """A PersistentVolumeClaim and the PersistentVolume that is bound to it."""
+
+    claim: PersistentVolumeClaim
+    volume: PersistentVolume
+
+
+class ReferencedObjects:
+    """Reads objects from the API server on demand; only Services and tokens are cached.
+
+    All coroutines raise `DecubeError`.
+    """
 
     def __init__(
         self,
         api: KubernetesClient,
-        services: SharedInformer,
+        services: SharedInformer[Service],
         allocatable: Mapping[str, str],
         clock: Clock,
     ) -> None:
         self.allocatable = allocatable
-        """What the node has for pods."""
+        """The node's `status.allocatable`, for the downward API."""
         self._api = api
         self._clock = clock
-        self._tokens: dict[tuple[str, str], tuple[Token, datetime]] = {}
+        self._tokens: dict[tuple[str, str], tuple[ServiceAccountToken, datetime]] = {}
         self._services = services
 
-    async def source(self, kind: str, place: tuple[str, str], *, is_optional: bool) -> Object:
-        """Return a `configMap` or `secret`, {} if it is optional and missing.
-
-        Raises `NotConfigured`, and other `DecubeError`s.
-        """
+    async def config_map(self, namespace: str, reference: OptionalReference) -> ConfigMap:
+        """Return a ConfigMap, or {} if it is optional and missing. Raises `PodConfigError`."""
         try:
-            found: Object = await self._api.call("GET", _SOURCES[kind].path(*place))
+            return await self._api.get(CONFIG_MAPS, namespace, reference.get("name", ""))
         except NotFound as error:
-            if is_optional:
+            if reference.get("optional"):
                 return {}
-            raise NotConfigured(error.message) from error
-        return found
+            raise PodConfigError(error.message) from error
 
-    async def token(self, pod: Object, audience: str, seconds: int) -> Token:
-        """Return a token of a pod's service account, a new one after most of its time."""
-        metadata = pod["metadata"]
-        place = (metadata["uid"], audience)
-        now = self._clock.now()
-        token, issued_at = self._tokens.get(place, (None, now))
-        # By the wall clock, like the token's own times: a jump in either direction renews it.
-        if token is not None and 0 <= (now - issued_at).total_seconds() < _RENEWED * seconds:
+    async def secret(self, namespace: str, reference: OptionalReference) -> Secret:
+        """Return a Secret, or {} if it is optional and missing. Raises `PodConfigError`."""
+        try:
+            return await self._api.get(SECRETS, namespace, reference.get("name", ""))
+        except NotFound as error:
+            if reference.get("optional"):
+                return {}
+            raise PodConfigError(error.message) from error
+
+    async def secret_values(self, key: ObjectKey | None) -> dict[str, str]:
+        """Return the decoded `data` of a Secret, {} without a key. Raises `PodConfigError`."""
+        if key is None:
+            return {}
+        namespace, name = key
+        data = (await self.secret(namespace, {"name": name})).get("data") or {}
+        return {field: base64.b64decode(value).decode() for field, value in data.items()}
+
+    async def token(self, pod: Pod, audience: str, expiration_s: int) -> ServiceAccountToken:
+        """Return a service account token bound to a pod, like the kubelet's `token.Manager`."""
+        cache_key, now = (uid_of(pod), audience), self._clock.now()
+        token, issued_at = self._tokens.get(cache_key, (None, now))
+        # Tokens expire by the wall clock, so a jump in either direction refreshes them.
+        age_s = (now - issued_at).total_seconds()
+        if token is not None and 0 <= age_s < _TOKEN_REFRESH_FRACTION * expiration_s:
             return token
-        name = pod["spec"].get("serviceAccountName", "default")
-        about = {
-            "kind": "Pod",
-            "apiVersion": "v1",
-            "name": metadata["name"],
-            "uid": metadata["uid"],
+        spec: TokenRequestSpec = {
+            "expirationSeconds": expiration_s,
+            "boundObjectRef": {
+                "kind": "Pod",
+                "apiVersion": "v1",
+                "name": name_of(pod),
+                "uid": uid_of(pod),
+            },
         }
-        spec = {"expirationSeconds": seconds, "boundObjectRef": about}
         if audience:
             spec["audiences"] = [audience]
-        path = SERVICE_ACCOUNTS.path(metadata["namespace"], name, "token")
-        made = await self._api.call("POST", path, {"spec": spec})
-        token = Token(made["status"]["token"], made["status"]["expirationTimestamp"])
-        if len(self._tokens) >= _TOKENS_MAX:
+        account = pod["spec"].get("serviceAccountName", "default")
+        path = SERVICE_ACCOUNTS.path(namespace_of(pod), account, "token")
+        status = (await self._api.call("POST", path, {"spec": spec}))["status"]
+        token = ServiceAccountToken(status["token"], status["expirationTimestamp"])
+        if len(self._tokens) >= _CACHED_TOKENS_MAX:
             self._tokens.clear()
-        self._tokens[place] = (token, now)
+        self._tokens[cache_key] = (token, now)
         return token
 
-    async def claimed(self, namespace: str, claim: str) -> Claimed:
-        """Return a claim with its persistent volume. Raises `DecubeError`."""
-        found = await self._api.call("GET", PERSISTENT_VOLUME_CLAIMS.path(namespace, claim))
-        if not (name := found["spec"].get("volumeName")):
-            raise Unavailable(f"the claim {claim} has no volume yet")
-        volume: Object = await self._api.call("GET", PERSISTENT_VOLUMES.path(name=name))
-        if not is_bound_to(volume, found):
-            raise Unavailable(f"the volume {name} belongs to another claim than {claim}")
-        return Claimed(found, volume)
+    async def bound_claim(self, namespace: str, name: str) -> BoundClaim:
+        """Return a claim with its PersistentVolume. Raises `Unavailable` unless they are bound."""
+        claim = await self._api.get(PERSISTENT_VOLUME_CLAIMS, namespace, name)
+        if not (volume_name := claim["spec"].get("volumeName")):
+            raise Unavailable(f"the claim {name} has no volume yet")
+        volume = await self._api.get(PERSISTENT_VOLUMES, "", volume_name)
+        if not is_bound_to(volume, claim):
+            raise Unavailable(f"the volume {volume_name} belongs to another claim than {name}")
+        return BoundClaim(claim, volume)
 
-    async def note_size(self, claim: Object, size: str) -> None:
-        """Note in a claim that its volume has reached a size. Raises `DecubeError`."""
-        metadata, status = claim["metadata"], claim["status"]
-        growing = ("Resizing", "FileSystemResizePending")
-        left = [one for one in status.get("conditions", ()) if one["type"] not in growing]
-        change: dict[str, Any] = {"capacity": {"storage": size}, "conditions": left or None}
+    async def mark_resize_finished(self, claim: PersistentVolumeClaim, size: str) -> None:
+        """Set a claim's capacity and clear its resize conditions, like `MarkFSResizeFinished`."""
+        status, resizing = claim["status"], ("Resizing", "FileSystemResizePending")
+        conditions = [
+            condition
+            for condition in status.get("conditions", ())
+            if condition["type"] not in resizing
+        ]
+        changes: dict[str, object] = {
+            "capacity": {"storage": size},
+            "conditions": conditions or None,
+        }
         if "allocatedResourceStatuses" in status:
-            change["allocatedResourceStatuses"] = {"storage": None}
-        version = {"resourceVersion": metadata["resourceVersion"]}
-        patch = {"metadata": version, "status": change}
-        await self._api.patch(
-            PERSISTENT_VOLUME_CLAIMS, metadata["namespace"], metadata["name"], patch, "status"
-        )
+            changes["allocatedResourceStatuses"] = {"storage": None}
+        precondition = {"resourceVersion": claim["metadata"]["resourceVersion"]}
+        patch = {"metadata": precondition, "status": changes}
+        await self._api.patch(PERSISTENT_VOLUME_CLAIMS, *key_of(claim), patch, "status")
 
-    async def handler_of(self, pod: Object) -> str:
-        """Return the handler of a pod's RuntimeClass, "" without one. Raises `DecubeError`."""
+    async def runtime_handler(self, pod: Pod) -> str:
+        """Return the `handler` of a pod's RuntimeClass, "" if it has none."""
         if not (name := pod["spec"].get("runtimeClassName")):
             return ""
-        return str((await self._api.call("GET", RUNTIME_CLASSES.path(name=name)))["handler"])
+        return (await self._api.get(RUNTIME_CLASSES, "", name))["handler"]
 
-    async def csi_driver(self, name: str) -> Object | None:
-        """Return what is known of a CSI driver. Not all have an object."""
+    async def csi_driver(self, name: str) -> CSIDriver | None:
+        """Return the CSIDriver object of a driver, None if it has none."""
         try:
-            found: Object = await self._api.call("GET", CSI_DRIVERS.path(name=name))
+            return await self._api.get(CSI_DRIVERS, "", name)
         except NotFound:
             return None
-        return found
 
-    async def attachment(self, name: str) -> Object:
-        """Return the VolumeAttachment of a volume, an empty one if there is none yet."""
+    async def attachment(self, name: str) -> VolumeAttachment:
+        """Return a VolumeAttachment, or an empty object if it does not exist yet."""
         try:
-            found: Object = await self._api.call("GET", VOLUME_ATTACHMENTS.path(name=name))
+            return await self._api.get(VOLUME_ATTACHMENTS, "", name)
         except NotFound:
             return {"metadata": {}}
-        return found
 
-    async def secret_texts(self, place: tuple[str, str]) -> dict[str, str]:
-        """Return the values of a Secret. Raises `NotConfigured`, and other `DecubeError`s."""
-        found = await self.source("secret", place, is_optional=False)
-        data = found.get("data") or {}
-        return {name: base64.b64decode(text).decode() for name, text in data.items()}
-
-    def services(self, namespace: str) -> Iterator[Object]:
-        """Return the Services of a namespace."""
-        for (place, _), service in self._services.objects.items():
-            if place == namespace:
+    def services(self, namespace: str) -> Iterator[Service]:
+        """Yield the Services of a namespace."""
+        for (service_namespace, _), service in self._services.objects.items():
+            if service_namespace == namespace:
                 yield service

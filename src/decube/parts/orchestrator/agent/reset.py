@@ -1,7 +1,7 @@
-"""Removes from a machine what its agent has made there. Everything can be repeated.
+"""Undoes the agent's changes to a host, like `kubeadm reset`. It is idempotent.
 
-The data of persistent volumes stays, as do images and the settings of the kernel. Volumes of CSI
-drivers stay mounted: only an agent can unmount them.
+The data of persistent volumes, images and sysctls stay. CSI volumes stay mounted, because only a
+running agent can unmount them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from decube.containers.client import ContainerRuntime
 from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.network.removal import remove_network
-from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, log_directory
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
+from decube.parts.orchestrator.agent.runtime.logs import log_directory
 from decube.parts.orchestrator.agent.volumes.manager import remove_volumes
 from decube.parts.orchestrator.service_proxy.programs import remove_rules
 
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-class Places(NamedTuple):
-    """Where an agent has put things."""
+class AgentPaths(NamedTuple):
+    """The runtime socket and the directories that an agent has used."""
 
     containerd: Path
     data: Path
@@ -30,42 +31,42 @@ class Places(NamedTuple):
     cni: Path
 
 
-async def reset(places: Places) -> None:
-    """Remove pods, rules, routes and files, as much as possible. Raises `Unavailable`."""
-    faults = []
-    containerd = ManagedContainerd(places.containerd)
-    # The runtime needs the configuration of the network to free addresses and ports.
-    for work in (_remove_pods(places), remove_rules(), remove_network(places.cni)):
+async def reset(paths: AgentPaths) -> None:
+    """Remove pods, rules, routes and files, continuing after errors. Raises `Unavailable`."""
+    errors = []
+    containerd = ManagedContainerd(paths.containerd)
+    # Sandboxes first: the runtime needs the CNI configuration to release IPs and ports.
+    for step in (_remove_pods(paths), remove_rules(), remove_network(paths.cni)):
         try:
-            await work
+            await step
         except DecubeError as error:
-            faults.append(error.message)
-    if not faults:
+            errors.append(error.message)
+    if not errors:
         try:
             await containerd.stop()
         except Unavailable as error:
-            faults.append(error.message)
-    for directory in (places.data / "pods").glob("*"):
+            errors.append(error.message)
+    for directory in (paths.data / "pods").glob("*"):
         remove_volumes(directory)
-    shutil.rmtree(places.data / "addresses", ignore_errors=True)
+    shutil.rmtree(paths.data / "addresses", ignore_errors=True)
     for name in ("kubeconfig", "servers"):
-        (places.data / name).unlink(missing_ok=True)
-    if faults:
+        (paths.data / name).unlink(missing_ok=True)
+    if errors:
         raise Unavailable(
-            f"some things are still there: {'; '.join(faults)}", hint="repeat this command later"
+            f"some things are still there: {'; '.join(errors)}", hint="repeat this command later"
         )
 
 
-async def _remove_pods(places: Places) -> None:
-    """Kill all containers of pods, and remove these with their logs. Raises `DecubeError`."""
-    await ManagedContainerd(places.containerd).ensure()
-    runtime = ContainerRuntime(places.containerd)
+async def _remove_pods(paths: AgentPaths) -> None:
+    """Remove the sandboxes of all pods, with their containers and logs. Raises `DecubeError`."""
+    await ManagedContainerd(paths.containerd).ensure()
+    runtime = ContainerRuntime(paths.containerd)
     try:
-        for pod in await runtime.list_sandboxes({}):
-            if POD_UID_LABEL not in pod.labels:
+        for sandbox in await runtime.list_sandboxes({}):
+            if POD_UID_LABEL not in sandbox.labels:
                 continue
-            await runtime.remove_sandbox(pod.id)
-            metadata = {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid}
-            shutil.rmtree(log_directory({"metadata": metadata}, places.logs), ignore_errors=True)
+            await runtime.remove_sandbox(sandbox.id)
+            metadata = {"namespace": sandbox.namespace, "name": sandbox.name, "uid": sandbox.uid}
+            shutil.rmtree(log_directory({"metadata": metadata}, paths.logs), ignore_errors=True)
     finally:
         await runtime.close()

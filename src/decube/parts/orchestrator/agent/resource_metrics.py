@@ -1,4 +1,4 @@
-"""Reports what the machine and its pods use, for `kubectl top` and for autoscaling."""
+"""Reports the CPU and memory usage of the node and its pods, for `kubectl top` and the HPA."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
 _REPORTS: Final = Resource("metrics.decube.io/v1", "nodereports")
-_PERIOD_S: Final = 10.0
+_INTERVAL_S: Final = 10.0
 _NANO: Final = 10**9
 _log = structlog.get_logger("decube.agent")
 
@@ -34,11 +34,11 @@ _log = structlog.get_logger("decube.agent")
 async def report_usage(
     api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
 ) -> None:
-    """Report every 10 seconds. Ends if the API belongs to another control plane."""
-    before: dict[str, ContainerStats] = {}
+    """Post a `NodeReport` every 10 seconds. Return if the API server does not serve that kind."""
+    previous: dict[str, ContainerStats] = {}
     busy_ns, since_s = _busy_ns(), clock.monotonic_s()
     while True:
-        await clock.sleep(_PERIOD_S)
+        await clock.sleep(_INTERVAL_S)
         now_ns, now_s, memory = _busy_ns(), clock.monotonic_s(), read_memory()
         node = {
             "name": name,
@@ -48,42 +48,42 @@ async def report_usage(
         }
         busy_ns, since_s = now_ns, now_s
         try:
-            uses = await runtime.list_stats()
-            pods = pods_of(uses, before)
+            all_stats = await runtime.list_stats()
+            pods = _pod_usage(all_stats, previous)
             await api.call("POST", _REPORTS.path(), {"nodes": [{**node, "pods": pods}]})
         except NotFound:
             return
         except DecubeError as error:
-            _log.debug("the use of this node could not be reported", error=error.message)
+            _log.debug("cannot report resource usage", error=error.message)
         else:
-            before = {use.id: use for use in uses}
+            previous = {stats.id: stats for stats in all_stats}
 
 
-def pods_of(
-    uses: Iterable[ContainerStats], before: dict[str, ContainerStats]
+def _pod_usage(
+    all_stats: Iterable[ContainerStats], previous: dict[str, ContainerStats]
 ) -> list[dict[str, Any]]:
-    """Return what pods have used since the last report. New containers come with the next one."""
-    found: dict[tuple[str, str], list[dict[str, Any]]] = {}
-    for use in uses:
-        last = before.get(use.id)
-        if last is None or use.time_ns <= last.time_ns or POD_NAME_LABEL not in use.labels:
+    """Return the usage of pods since the previous report. New containers appear in the next one."""
+    by_pod: dict[tuple[str, str], list[dict[str, Any]]] = {}
+    for stats in all_stats:
+        last = previous.get(stats.id)
+        if last is None or stats.time_ns <= last.time_ns or POD_NAME_LABEL not in stats.labels:
             continue
-        part = {
-            "name": use.labels[CONTAINER_NAME_LABEL],
-            "cpuNanoCores": (use.cpu_ns - last.cpu_ns) * _NANO // (use.time_ns - last.time_ns),
-            "memoryBytes": use.memory_bytes,
+        usage = {
+            "name": stats.labels[CONTAINER_NAME_LABEL],
+            "cpuNanoCores": (stats.cpu_ns - last.cpu_ns) * _NANO // (stats.time_ns - last.time_ns),
+            "memoryBytes": stats.memory_bytes,
         }
-        found.setdefault((use.labels[POD_NAMESPACE_LABEL], use.labels[POD_NAME_LABEL]), []).append(
-            part
-        )
+        by_pod.setdefault(
+            (stats.labels[POD_NAMESPACE_LABEL], stats.labels[POD_NAME_LABEL]), []
+        ).append(usage)
     return [
         {"namespace": namespace, "name": name, "containers": containers}
-        for (namespace, name), containers in found.items()
+        for (namespace, name), containers in by_pod.items()
     ]
 
 
 def _busy_ns() -> int:
-    """Return for how long the processors have worked since the start of the machine."""
+    """Return the host's total CPU time since boot, without idle and I/O wait."""
     user, nice, system, _, _, *rest = map(
         int, Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]
     )

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from decube.parts.orchestrator.model.api import NodeCondition
+
 _LISTED_MAX: Final = 5
 _DETAIL_MAX: Final = 400
 
@@ -92,11 +94,11 @@ class NodeProblems:
             parts.append(f"and {len(details) - _LISTED_MAX} more")
         self.report(problem, "; ".join(filter(None, (*parts, remedy))))
 
-    def conditions(self) -> list[dict[str, str]]:
+    def conditions(self) -> list[NodeCondition]:
         """Return the conditions, without their times."""
         return [self._condition(kind) for kind in self._types]
 
-    def _condition(self, kind: ConditionType) -> dict[str, str]:
+    def _condition(self, kind: ConditionType) -> NodeCondition:
         present = sorted(problem for problem in self.messages if problem.condition == kind)
         return {
             "type": kind.name,

@@ -1,32 +1,39 @@
-"""A full machine ends the pods that matter least."""
+"""The eviction manager evicts the pods that matter least."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.agent.eviction import MEMORY, PIDS, excess, first_to_go
+from decube.parts.orchestrator.agent.eviction import (
+    MEMORY_PRESSURE,
+    PID_PRESSURE,
+    exceeded_storage_limit,
+    first_to_evict,
+)
 from decube.parts.orchestrator.agent.host_stats import used_bytes
-from decube.parts.orchestrator.agent.runtime.plan import Stop, StopPod, plan
-from decube.parts.orchestrator.agent.runtime.state import Runs
+from decube.parts.orchestrator.agent.runtime.plan import StopContainer, StopSandbox, plan_sync
+from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
 
-from .runtime.test_plan import HEALTHY, NOW_NS, run, sandbox
+from .runtime.test_plan import HEALTHY, NOW_NS, instance, sandbox
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from decube.parts.orchestrator.model.api import Pod, ResourceRequirements
 
-def pod(name: str, requested: str = "0", priority: int = 0, **status: str) -> dict[str, Any]:
-    resources = {"requests": {"memory": requested}}
+
+def pod(name: str, requested: str = "0", priority: int = 0, phase: str = "Running") -> Pod:
+    resources: ResourceRequirements = {"requests": {"memory": requested}}
     return {
         "metadata": {"namespace": "default", "name": name},
         "spec": {"priority": priority, "containers": [{"name": "a", "resources": resources}]},
-        "status": status,
+        "status": {"phase": phase},
     }
 
 
 def test_pods_go_in_the_order_of_what_they_use_and_matter() -> None:
     used = {("default", name): 100 for name in ("modest", "greedy", "important", "system")}
-    pods = [
+    sandboxes = [
         pod("system", priority=2_000_001_000),
         pod("ended", phase="Failed"),
         pod("important", priority=1000),
@@ -34,34 +41,38 @@ def test_pods_go_in_the_order_of_what_they_use_and_matter() -> None:
         pod("greedy", "10"),
     ]
     order = []
-    while (found := first_to_go(pods, used, MEMORY)) is not None:
+    while (found := first_to_evict(sandboxes, used, MEMORY_PRESSURE)) is not None:
         order.append(found["metadata"]["name"])
-        pods.remove(found)
+        sandboxes.remove(found)
     assert order == ["greedy", "important", "modest"]
 
 
 def test_a_pod_that_was_ended_stops_whatever_its_policy() -> None:
-    item = {**pod("a", phase="Failed"), "spec": {"containers": [{"name": "a"}]}}
-    steps = plan(item, Runs([sandbox()], [run("a")]), lambda _: HEALTHY, NOW_NS).steps
-    assert isinstance(steps[0], Stop)
-    steps = plan(item, Runs([sandbox()], [run("a", "exited")]), lambda _: HEALTHY, NOW_NS).steps
-    assert isinstance(steps[0], StopPod)
+    target: Pod = {**pod("a", phase="Failed"), "spec": {"containers": [{"name": "a"}]}}
+    actions = plan_sync(
+        target, PodRuntimeState([sandbox()], [instance("a")]), lambda _: HEALTHY, NOW_NS
+    ).actions
+    assert isinstance(actions[0], StopContainer)
+    actions = plan_sync(
+        target, PodRuntimeState([sandbox()], [instance("a", "exited")]), lambda _: HEALTHY, NOW_NS
+    ).actions
+    assert isinstance(actions[0], StopSandbox)
 
 
 def test_without_processes_the_least_important_pod_goes() -> None:
-    pods = [pod("important", priority=10), pod("other")]
-    assert first_to_go(pods, {}, PIDS) is pods[1]
+    sandboxes = [pod("important", priority=10), pod("other")]
+    assert first_to_evict(sandboxes, {}, PID_PRESSURE) is sandboxes[1]
 
 
 def test_limits_of_storage_count_containers_and_volumes() -> None:
-    item = pod("a")
-    item["spec"]["containers"][0]["resources"] = {"limits": {"ephemeral-storage": "100"}}
-    item["spec"]["volumes"] = [{"name": "cache", "emptyDir": {"sizeLimit": "50"}}]
-    assert excess(item, {"a": 50}, {"cache": 50}) == ""
-    assert 'volume "cache"' in excess(item, {}, {"cache": 51})
-    assert "Container a" in excess(item, {"a": 101}, {})
-    assert "total limit" in excess(item, {"a": 60}, {"cache": 50})
-    assert excess(pod("free"), {"a": 10**12}, {}) == ""
+    target = pod("a")
+    target["spec"]["containers"][0]["resources"] = {"limits": {"ephemeral-storage": "100"}}
+    target["spec"]["volumes"] = [{"name": "cache", "emptyDir": {"sizeLimit": "50"}}]
+    assert exceeded_storage_limit(target, {"a": 50}, {"cache": 50}) == ""
+    assert 'volume "cache"' in exceeded_storage_limit(target, {}, {"cache": 51})
+    assert "Container a" in exceeded_storage_limit(target, {"a": 101}, {})
+    assert "total limit" in exceeded_storage_limit(target, {"a": 60}, {"cache": 50})
+    assert exceeded_storage_limit(pod("free"), {"a": 10**12}, {}) == ""
 
 
 def test_the_use_of_a_directory_has_no_files_of_others(tmp_path: Path) -> None:

@@ -1,1 +1,1 @@
-"""Volumes of CSI drivers: programs of storage systems that mount them on this node."""
+"""The node side of CSI: driver registration, and staging and publishing of volumes."""

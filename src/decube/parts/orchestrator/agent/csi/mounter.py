@@ -1,8 +1,8 @@
-"""Mounts the CSI volumes of pods, and unmounts them.
+"""Mounts and unmounts the CSI volumes of pods, like the kubelet's CSI volume plugin.
 
-A volume is made ready once on this node, and then mounted for each pod. Which pods have it is only
-in the files of `places`, so another agent can continue after any step. A driver that is not there,
-or fails, delays the start or the end of a pod.
+A volume is staged once on the node, and published for each pod. The only state is in the records of
+`paths.py`, so a restarted agent can resume after any step. A missing or failing driver delays the
+start or the termination of a pod.
 """
 
 from __future__ import annotations
@@ -16,22 +16,27 @@ import msgspec
 import structlog
 
 from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
-from decube.parts.orchestrator.agent.csi.client import GROWS, SETS_GROUP, STAGES
-from decube.parts.orchestrator.agent.csi.paths import Places
-from decube.parts.orchestrator.agent.csi.registration import Drivers, NodeObjects
-from decube.parts.orchestrator.agent.csi.volume_spec import (
-    about_pod,
-    capability,
-    size_to_reach,
-    takes_group,
-    takes_tokens_as_secrets,
-    use_of_claimed,
-    use_of_own,
-    wanted_tokens,
-    wants_renewal,
+from decube.parts.orchestrator.agent.csi.client import (
+    EXPAND_VOLUME,
+    STAGE_UNSTAGE_VOLUME,
+    VOLUME_MOUNT_GROUP,
 )
-from decube.parts.orchestrator.agent.fs_group import give_to_group
-from decube.parts.orchestrator.agent.mounts import share_mounts
+from decube.parts.orchestrator.agent.csi.paths import CsiPaths
+from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
+from decube.parts.orchestrator.agent.csi.volume_spec import (
+    has_tokens_in_secrets,
+    inline_volume_spec,
+    pending_resize,
+    persistent_volume_spec,
+    pod_info_attributes,
+    requires_republish,
+    supports_fs_group,
+    token_requests,
+    volume_capability,
+)
+from decube.parts.orchestrator.agent.fs_group import apply_fs_group
+from decube.parts.orchestrator.agent.mounts import make_shared
+from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import unique_volume_name
 from decube.pb.csi import csi_pb2 as pb
@@ -41,274 +46,289 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.csi.client import Driver
-    from decube.parts.orchestrator.agent.csi.paths import Record
-    from decube.parts.orchestrator.agent.csi.volume_spec import Use
+    from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
+    from decube.parts.orchestrator.agent.csi.paths import CsiVolumeRecord
+    from decube.parts.orchestrator.agent.csi.volume_spec import CsiVolumeSpec
     from decube.parts.orchestrator.agent.options import AgentOptions
-    from decube.parts.orchestrator.agent.references import Claimed, References
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.references import BoundClaim, ReferencedObjects
+    from decube.parts.orchestrator.model.api import CSIDriver, Pod, Volume
 
-_REPORT_S: Final = 10.0
-_TOKENS: Final = "csi.storage.k8s.io/serviceAccount.tokens"
+_RESYNC_INTERVAL_S: Final = 10.0
+_TOKENS_KEY: Final = "csi.storage.k8s.io/serviceAccount.tokens"
 _log = structlog.get_logger("decube.agent")
 
 
-class CsiVolumes:
-    """The volumes of CSI drivers on a node. All methods can be repeated."""
+class CsiMounter:
+    """Stages, publishes, expands and unmounts CSI volumes. All methods are idempotent."""
 
     def __init__(
         self,
-        places: Places,
-        drivers: Drivers,
-        objects: NodeObjects,
-        references: References,
+        paths: CsiPaths,
+        drivers: CsiDriverRegistry,
+        node_writer: CsiNodeWriter,
+        references: ReferencedObjects,
         clock: Clock,
     ) -> None:
-        self._places = places
+        self._paths = paths
         self._drivers = drivers
-        self._objects = objects
+        self._node_writer = node_writer
         self._references = references
-        self._credentials = Credentials(references)
+
         self._clock = clock
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
-        """Correct what the server knows of mounted volumes, until cancelled.
+        """Resync `status.volumesInUse` until cancelled.
 
-        An agent can end after it has unmounted one, and before it reports that.
+        An agent may have exited between unmounting a volume and reporting that.
         """
         while True:
             try:
                 await self._write_in_use()
             except DecubeError as error:
-                _log.debug("mounted volumes are reported later", error=error.message)
-            await self._clock.sleep(_REPORT_S)
+                _log.debug("cannot update volumesInUse", error=error.message)
+            await self._clock.sleep(_RESYNC_INTERVAL_S)
 
-    async def mount_own(self, pod: Object, volume: Object, *, is_renewal: bool = False) -> None:
-        """Mount a volume that begins and ends with its pod. Raises `DecubeError`.
+    async def mount_inline(self, pod: Pod, volume: Volume, *, is_remount: bool = False) -> None:
+        """Mount an inline `csi` volume. Raises `DecubeError`.
 
-        For a running pod, this is a renewal, which only some drivers want.
+        With `is_remount`, it is published again only if its driver has `requiresRepublish`.
         """
         driver = await self._references.csi_driver(volume["csi"]["driver"])
-        if not is_renewal or wants_renewal(driver):
-            use = use_of_own(pod, volume, driver)
-            await self._mount(pod, use, driver, is_renewal=is_renewal)
+        if not is_remount or requires_republish(driver):
+            volume_spec = inline_volume_spec(pod, volume, driver)
+            await self._mount(pod, volume_spec, driver, is_remount=is_remount)
 
-    async def mount_claimed(
-        self, pod: Object, claimed: Claimed, *, is_read_only: bool, is_renewal: bool = False
+    async def mount_persistent(
+        self, pod: Pod, bound: BoundClaim, *, is_read_only: bool, is_remount: bool = False
     ) -> None:
-        """Mount a persistent volume, and let it grow. Raises `DecubeError`."""
-        volume = claimed.volume
+        """Mount a PersistentVolume, and expand it if a resize is pending. Raises `DecubeError`."""
+        volume = bound.volume
         driver = await self._references.csi_driver(volume["spec"]["csi"]["driver"])
         node = pod["spec"]["nodeName"]
-        use = use_of_claimed(volume, driver, node, is_read_only=is_read_only)
-        if not is_renewal or wants_renewal(driver):
-            await self._mount(pod, use, driver, is_renewal=is_renewal)
-        if not is_read_only and (size := size_to_reach(claimed)):
-            await self._grow(pod["metadata"]["uid"], use, size)
-            await self._references.note_size(claimed.claim, size)
+        volume_spec = persistent_volume_spec(volume, driver, node, is_read_only=is_read_only)
+        if not is_remount or requires_republish(driver):
+            await self._mount(pod, volume_spec, driver, is_remount=is_remount)
+        if not is_read_only and (size := pending_resize(bound)):
+            await self._expand(uid_of(pod), volume_spec, size)
+            await self._references.mark_resize_finished(bound.claim, size)
 
-    def find(self, uid: str, name: str) -> Path:
-        """Return where a pod has a volume. Raises `Unavailable` if it is not mounted."""
-        for _, record in self._places.records(uid):
+    def target_path(self, uid: str, name: str) -> Path:
+        """Return the target path of a pod's volume. Raises `Unavailable` if it is not mounted."""
+        for _, record in self._paths.records(uid):
             if record.spec_vol_id == name:
-                return self._places.published(uid, record)
+                return self._paths.target_path(uid, record)
         raise Unavailable(f"the volume {name} is not mounted")
 
     async def _mount(
-        self, pod: Object, use: Use, about: Object | None, *, is_renewal: bool
+        self,
+        pod: Pod,
+        volume_spec: CsiVolumeSpec,
+        csi_driver: CSIDriver | None,
+        *,
+        is_remount: bool,
     ) -> None:
-        uid, record = pod["metadata"]["uid"], use.record
+        uid, record = uid_of(pod), volume_spec.record
         async with self._lock(record):
-            if is_renewal and not self._places.has(uid, record):
-                return  # The pod has ended.
+            if is_remount and not self._paths.has(uid, record):
+                return  # The pod has terminated.
             driver = self._drivers.get(record.driver_name)
-            self._places.write(uid, record)
-            context = await self._attached(record)
-            abilities = await driver.abilities()
+            self._paths.write(uid, record)
+            context = await self._publish_context(record)
+            capabilities = await driver.capabilities()
             security = pod["spec"].get("securityContext", {})
-            group = security.get("fsGroup")
-            how = capability(use, abilities, group)
-            staged = ""
-            if STAGES in abilities and not use.is_ephemeral:
-                staged = str(await self._stage(driver, use, how, context))
-            place = self._places.published(uid, record)
-            place.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-            attributes, secrets = await self._credentials.tokens(pod, about)
-            attributes |= use.source.get("volumeAttributes", {}) | about_pod(pod, use, about)
+            fs_group = security.get("fsGroup")
+            mount_capability = volume_capability(volume_spec, capabilities, fs_group)
+            staging_path = ""
+            if STAGE_UNSTAGE_VOLUME in capabilities and not volume_spec.is_ephemeral:
+                staging_path = str(
+                    await self._stage(driver, volume_spec, mount_capability, context)
+                )
+            target_path = self._paths.target_path(uid, record)
+            target_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
+            attributes, secrets = await self._tokens(pod, csi_driver)
+            attributes |= volume_spec.source.get("volumeAttributes", {}) | pod_info_attributes(
+                pod, volume_spec, csi_driver
+            )
             request = pb.NodePublishVolumeRequest(
                 volume_id=record.volume_handle,
                 publish_context=context,
-                staging_target_path=staged,
-                target_path=str(place),
-                volume_capability=how,
-                readonly=use.is_read_only,
-                secrets=secrets | await self._credentials.secret(use.publish_secret),
+                staging_target_path=staging_path,
+                target_path=str(target_path),
+                volume_capability=mount_capability,
+                readonly=volume_spec.is_read_only,
+                secrets=secrets | await self._references.secret_values(volume_spec.publish_secret),
                 volume_context=attributes,
             )
             await driver.publish(request)
-            if group is not None and SETS_GROUP not in abilities and takes_group(use, about):
-                is_checked = security.get("fsGroupChangePolicy") == "OnRootMismatch"
-                await _give_to_group(place, group, is_checked=is_checked)
+            if (
+                fs_group is not None
+                and VOLUME_MOUNT_GROUP not in capabilities
+                and supports_fs_group(volume_spec, csi_driver)
+            ):
+                on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
+                await _apply_fs_group(target_path, fs_group, on_root_mismatch=on_root_mismatch)
 
-    async def _attached(self, record: Record) -> dict[str, str]:
-        """Return what the driver has to know about an attached volume. Raises `Unavailable`."""
+    async def _tokens(
+        self, pod: Pod, driver: CSIDriver | None
+    ) -> tuple[dict[str, str], dict[str, str]]:
+        """Return the pod's tokens for `tokenRequests`, as volume attributes or else as secrets."""
+        tokens = {}
+        for audience, expiration_s in token_requests(driver):
+            token = await self._references.token(pod, audience, expiration_s)
+            tokens[audience] = {
+                "token": token.token,
+                "expirationTimestamp": token.expiration_timestamp,
+            }
+        if not tokens:
+            return {}, {}
+        entry = {_TOKENS_KEY: msgspec.json.encode(tokens).decode()}
+        return ({}, entry) if has_tokens_in_secrets(driver) else (entry, {})
+
+    async def _publish_context(self, record: CsiVolumeRecord) -> dict[str, str]:
+        """Return a volume's `attachmentMetadata`. Raises `Unavailable` until it is attached."""
         if not record.attachment_id:
             return {}
-        # Before the volume is used here, so that it is not detached in between.
+        # Report `volumesInUse` first, so that the volume is not detached during the mount.
         await self._write_in_use()
-        found = await self._references.attachment(record.attachment_id)
-        status = found.get("status", {})
-        if not status.get("attached") or "deletionTimestamp" in found["metadata"]:
+        attachment = await self._references.attachment(record.attachment_id)
+        status = attachment.get("status", {})
+        if not status.get("attached") or "deletionTimestamp" in attachment["metadata"]:
             reason = status.get("attachError", {}).get("message", "")
-            text = f"the volume {record.spec_vol_id} is not attached to this node yet"
-            raise Unavailable(f"{text}: {reason}" if reason else text)
-        context: dict[str, str] = status.get("attachmentMetadata", {})
-        return context
+            message = f"the volume {record.spec_vol_id} is not attached to this node yet"
+            raise Unavailable(f"{message}: {reason}" if reason else message)
+        return status.get("attachmentMetadata", {})
 
     async def _stage(
-        self, driver: Driver, use: Use, how: pb.VolumeCapability, context: dict[str, str]
+        self,
+        driver: CsiDriverClient,
+        volume_spec: CsiVolumeSpec,
+        mount_capability: pb.VolumeCapability,
+        context: dict[str, str],
     ) -> Path:
-        """Make a volume ready for all pods of this node."""
-        place = self._places.staged(use.record)
-        place.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-        with suppress(FileExistsError):  # not looked at: a mounted file server can be silent
-            place.mkdir(mode=0o750)
+        """Stage a volume, and return its staging path."""
+        staging_path = self._paths.staging_path(volume_spec.record)
+        staging_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
+        with suppress(FileExistsError):  # No `stat`: it hangs on a dead network filesystem.
+            staging_path.mkdir(mode=0o750)
         request = pb.NodeStageVolumeRequest(
-            volume_id=use.record.volume_handle,
+            volume_id=volume_spec.record.volume_handle,
             publish_context=context,
-            staging_target_path=str(place),
-            volume_capability=how,
-            secrets=await self._credentials.secret(use.stage_secret),
-            volume_context=use.source.get("volumeAttributes", {}),
+            staging_target_path=str(staging_path),
+            volume_capability=mount_capability,
+            secrets=await self._references.secret_values(volume_spec.stage_secret),
+            volume_context=volume_spec.source.get("volumeAttributes", {}),
         )
         await driver.stage(request)
-        return place
+        return staging_path
 
-    async def _grow(self, uid: str, use: Use, size: str) -> None:
-        """Let a mounted volume reach a size."""
-        record = use.record
+    async def _expand(self, uid: str, volume_spec: CsiVolumeSpec, size: str) -> None:
+        """Expand the filesystem of a mounted volume."""
+        record = volume_spec.record
         async with self._lock(record):
             driver = self._drivers.get(record.driver_name)
-            abilities = await driver.abilities()
-            if GROWS not in abilities:
+            capabilities = await driver.capabilities()
+            if EXPAND_VOLUME not in capabilities:
                 raise Unimplemented(f"the CSI driver {record.driver_name} enlarges no volumes here")
-            staged = self._places.staged(record) if STAGES in abilities else ""
+            staging_path = (
+                self._paths.staging_path(record) if STAGE_UNSTAGE_VOLUME in capabilities else ""
+            )
             await driver.expand(
                 pb.NodeExpandVolumeRequest(
                     volume_id=record.volume_handle,
-                    volume_path=str(self._places.published(uid, record)),
+                    volume_path=str(self._paths.target_path(uid, record)),
                     capacity_range=pb.CapacityRange(required_bytes=parse_quantity(size).value),
-                    staging_target_path=str(staged),
-                    volume_capability=capability(use, abilities, None),
-                    secrets=await self._credentials.secret(use.growth_secret),
+                    staging_target_path=str(staging_path),
+                    volume_capability=volume_capability(volume_spec, capabilities, None),
+                    secrets=await self._references.secret_values(volume_spec.expand_secret),
                 )
             )
 
     async def unmount(self, uid: str) -> None:
-        """Unmount all volumes of a pod that has ended. Raises `DecubeError`."""
-        for _, record in list(self._places.records(uid)):
+        """Unpublish a pod's volumes, and unstage the unused ones. Raises `DecubeError`."""
+        for _, record in list(self._paths.records(uid)):
             async with self._lock(record):
                 driver = self._drivers.get(record.driver_name)
-                place = self._places.published(uid, record)
-                await driver.unpublish(record.volume_handle, place)
-                _remove_empty(place)
+                target_path = self._paths.target_path(uid, record)
+                await driver.unpublish(record.volume_handle, target_path)
+                _remove_empty(target_path)
                 is_last = not any(
-                    other != uid and _is_same(one, record) for other, one in self._places.records()
+                    user_uid != uid and _is_same_volume(used, record)
+                    for user_uid, used in self._paths.records()
                 )
-                if is_last and STAGES in await driver.abilities():
+                if is_last and STAGE_UNSTAGE_VOLUME in await driver.capabilities():
                     await self._unstage(driver, record)
-                self._places.remove(uid, record)
+                self._paths.remove(uid, record)
             if record.attachment_id:
                 await self._write_in_use()
 
-    async def _unstage(self, driver: Driver, record: Record) -> None:
-        place = self._places.staged(record)
-        if place.parent.exists():
-            await driver.unstage(record.volume_handle, place)
-            _remove_empty(place)
-            _remove_empty(place.parent)
+    async def _unstage(self, driver: CsiDriverClient, record: CsiVolumeRecord) -> None:
+        staging_path = self._paths.staging_path(record)
+        if staging_path.parent.exists():
+            await driver.unstage(record.volume_handle, staging_path)
+            _remove_empty(staging_path)
+            _remove_empty(staging_path.parent)
 
-    def pods(self) -> set[str]:
-        """Return the ids of the pods that have volumes."""
-        return {uid for uid, _ in self._places.own_records()}
+    def pod_uids(self) -> set[str]:
+        """Return the uids of the pods that have CSI volumes."""
+        return {uid for uid, _ in self._paths.own_records()}
 
     async def _write_in_use(self) -> None:
         names = {
-            unique_volume_name(one.volume_handle, one.driver_name)
-            for _, one in self._places.own_records()
-            if one.attachment_id
+            unique_volume_name(record.volume_handle, record.driver_name)
+            for _, record in self._paths.own_records()
+            if record.attachment_id
         }
-        await self._objects.write_in_use(sorted(names))
+        await self._node_writer.write_in_use(sorted(names))
 
-    def _lock(self, record: Record) -> asyncio.Lock:
-        """Return the lock of a volume: drivers refuse two calls for one at a time."""
+    def _lock(self, record: CsiVolumeRecord) -> asyncio.Lock:
+        """Return the lock of a volume: drivers reject concurrent calls for the same volume."""
         name = f"{record.driver_name}/{record.volume_handle}"
         return self._locks.setdefault(name, asyncio.Lock())
 
 
-def _is_same(one: Record, other: Record) -> bool:
-    return (one.driver_name, one.volume_handle) == (other.driver_name, other.volume_handle)
+def _is_same_volume(left: CsiVolumeRecord, right: CsiVolumeRecord) -> bool:
+    return (left.driver_name, left.volume_handle) == (right.driver_name, right.volume_handle)
 
 
-def _remove_empty(place: Path) -> None:
-    """Remove what a driver has left. Nothing goes that is still mounted or has content."""
+def _remove_empty(path: Path) -> None:
+    """Remove a leftover mount point, unless it is still mounted or has content."""
     with suppress(OSError):
-        if place.is_dir():
-            place.rmdir()
-        elif not place.stat().st_size:
-            place.unlink()
+        if path.is_dir():
+            path.rmdir()
+        elif not path.stat().st_size:
+            path.unlink()
 
 
-async def _give_to_group(place: Path, group: int, *, is_checked: bool) -> None:
+async def _apply_fs_group(path: Path, group: int, *, on_root_mismatch: bool) -> None:
     try:
-        await asyncio.to_thread(give_to_group, place, group, is_checked=is_checked)
+        await asyncio.to_thread(apply_fs_group, path, group, on_root_mismatch=on_root_mismatch)
     except OSError as error:
-        text = f"the files of a volume cannot get the group {group}: {error.strerror}"
-        raise Internal(text) from error
+        message = f"the files of a volume cannot get the group {group}: {error.strerror}"
+        raise Internal(message) from error
 
 
-class Credentials:
-    """Reads them when they are needed. All methods raise `DecubeError`."""
-
-    def __init__(self, references: References) -> None:
-        self._references = references
-
-    async def secret(self, place: tuple[str, str] | None) -> dict[str, str]:
-        """Return the values of a Secret, if a volume names one."""
-        return {} if place is None else await self._references.secret_texts(place)
-
-    async def tokens(
-        self, pod: Object, driver: Object | None
-    ) -> tuple[dict[str, str], dict[str, str]]:
-        """Return the tokens of a pod that a driver wants, as attributes or as secrets."""
-        found = {}
-        for audience, seconds in wanted_tokens(driver):
-            token = await self._references.token(pod, audience, seconds)
-            found[audience] = {"token": token.text, "expirationTimestamp": token.expires}
-        if not found:
-            return {}, {}
-        given = {_TOKENS: msgspec.json.encode(found).decode()}
-        return ({}, given) if takes_tokens_as_secrets(driver) else (given, {})
-
-
-class Csi:
-    """The drivers of a node, and their volumes."""
+class CsiPlugin:
+    """Wires the CSI driver registry to the mounter."""
 
     def __init__(
-        self, api: KubernetesClient, references: References, options: AgentOptions, clock: Clock
+        self,
+        api: KubernetesClient,
+        references: ReferencedObjects,
+        options: AgentOptions,
+        clock: Clock,
     ) -> None:
-        places, objects = Places(options.kubelet), NodeObjects(api, options.name)
-        places.create()
+        paths, node_writer = CsiPaths(options.kubelet), CsiNodeWriter(api, options.name)
+        paths.create()
         try:
-            share_mounts(places.root)
+            make_shared(paths.root)
         except OSError as error:
             _log.warning("CSI drivers in pods cannot mount volumes", error=str(error))
-        self._drivers = Drivers(places.registry, objects, clock)
-        self.volumes = CsiVolumes(places, self._drivers, objects, references, clock)
+        self._drivers = CsiDriverRegistry(paths.registry, node_writer, clock)
+        self.volumes = CsiMounter(paths, self._drivers, node_writer, references, clock)
 
     async def run(self) -> None:
-        """Follow the drivers, and report their volumes, until cancelled."""
+        """Register drivers and report the volumes in use, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._drivers.run(), name="agent-csi-drivers")
             tasks.create_task(self.volumes.run(), name="agent-csi-volumes")

@@ -1,12 +1,12 @@
-"""Where volumes are on this node, and which pods use them. The paths are those of kubelet.
+"""The kubelet's directory layout for CSI, and the records of which pods use which volumes.
 
     plugins_registry/                                       sockets of drivers
-    plugins/kubernetes.io/csi/DRIVER/HASH/globalmount       a volume, once for all pods
-    pods/UID/volumes/kubernetes.io~csi/NAME/mount           a volume in one pod
-    pods/UID/volumes/kubernetes.io~csi/NAME/vol_data.json   what is mounted there
+    plugins/kubernetes.io/csi/DRIVER/HASH/globalmount       the staging path of a volume
+    pods/UID/volumes/kubernetes.io~csi/NAME/mount           its target path in one pod
+    pods/UID/volumes/kubernetes.io~csi/NAME/vol_data.json   the record of that mount
 
-Block volumes are in `plugins/kubernetes.io/csi/volumeDevices`. The files `vol_data.json` are there
-before a volume is mounted, and until it is unmounted. So the next agent finds all of them.
+Block volumes are in `plugins/kubernetes.io/csi/volumeDevices`. A `vol_data.json` is written before
+its volume is mounted and removed after the unmount, so a restarted agent finds every mount.
 """
 
 from __future__ import annotations
@@ -24,16 +24,18 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-_OWN: Final = "kubernetes.io~csi"
-_RECORD: Final = "vol_data.json"
-_AGENT: Final = "decube"
+_PLUGIN_DIRECTORY: Final = "kubernetes.io~csi"
+_RECORD_FILE: Final = "vol_data.json"
+_AGENT_NAME: Final = "decube"
 _log = structlog.get_logger("decube.agent")
 
 
-class Record(msgspec.Struct, frozen=True, rename="camel", kw_only=True, omit_defaults=True):
-    """A volume that a pod uses. `spec_vol_id` is the name of the volume's object.
+class CsiVolumeRecord(
+    msgspec.Struct, frozen=True, rename="camel", kw_only=True, omit_defaults=True
+):
+    """The content of `vol_data.json`. `spec_vol_id` is the name of the volume.
 
-    `attachment_id` is empty if the volume does not have to be attached to the node.
+    `attachment_id` is empty if the volume needs no VolumeAttachment.
     """
 
     spec_vol_id: str = msgspec.field(name="specVolID")
@@ -44,14 +46,14 @@ class Record(msgspec.Struct, frozen=True, rename="camel", kw_only=True, omit_def
     volume_lifecycle_mode: str = "Persistent"
     is_block: bool = False
     agent: str = ""
-    """Who mounted it: another program on this machine can use the same directory."""
+    """Marks DeCube's records: a kubelet on the same host may share the directory."""
 
 
-_DECODER: Final = msgspec.json.Decoder(Record)
+_DECODER: Final = msgspec.json.Decoder(CsiVolumeRecord)
 
 
-class Places:
-    """The paths below kubelet's directory."""
+class CsiPaths:
+    """The paths and volume records below the kubelet's root directory."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -62,48 +64,48 @@ class Places:
 
     def create(self) -> None:
         """Create the directories that drivers expect."""
-        for place in (self.registry, self._plugins, self._pods):
-            place.mkdir(mode=0o750, parents=True, exist_ok=True)
+        for path in (self.registry, self._plugins, self._pods):
+            path.mkdir(mode=0o750, parents=True, exist_ok=True)
 
-    def staged(self, record: Record) -> Path:
-        """Return where a volume is for all pods."""
+    def staging_path(self, record: CsiVolumeRecord) -> Path:
+        """Return a volume's staging path, which all pods on the node share."""
         if record.is_block:
             return self._devices / "staging" / record.spec_vol_id
         name = sha256(record.volume_handle.encode()).hexdigest()
-        own = self._plugins / "kubernetes.io" / "csi" / record.driver_name
-        return own / name / "globalmount"
+        driver_directory = self._plugins / "kubernetes.io" / "csi" / record.driver_name
+        return driver_directory / name / "globalmount"
 
-    def published(self, uid: str, record: Record) -> Path:
-        """Return where a volume is for one pod."""
+    def target_path(self, uid: str, record: CsiVolumeRecord) -> Path:
+        """Return a volume's target path for one pod."""
         if record.is_block:
             return self._devices / "publish" / record.spec_vol_id / uid
         return self._directory(uid, record) / "mount"
 
-    def _directory(self, uid: str, record: Record) -> Path:
-        return self._pods / uid / "volumes" / _OWN / record.spec_vol_id
+    def _directory(self, uid: str, record: CsiVolumeRecord) -> Path:
+        return self._pods / uid / "volumes" / _PLUGIN_DIRECTORY / record.spec_vol_id
 
-    def write(self, uid: str, record: Record) -> None:
-        """Note that a pod uses a volume."""
+    def write(self, uid: str, record: CsiVolumeRecord) -> None:
+        """Record that a pod uses a volume."""
         directory = self._directory(uid, record)
         directory.mkdir(mode=0o750, parents=True, exist_ok=True)
-        own = msgspec.structs.replace(record, agent=_AGENT)
-        replace_file(directory / _RECORD, msgspec.json.encode(own))
+        marked = msgspec.structs.replace(record, agent=_AGENT_NAME)
+        replace_file(directory / _RECORD_FILE, msgspec.json.encode(marked))
 
-    def has(self, uid: str, record: Record) -> bool:
+    def has(self, uid: str, record: CsiVolumeRecord) -> bool:
         """Return whether a pod uses a volume."""
-        return (self._directory(uid, record) / _RECORD).exists()
+        return (self._directory(uid, record) / _RECORD_FILE).exists()
 
-    def remove(self, uid: str, record: Record) -> None:
-        """Note that a pod does not use a volume any more, and remove its empty directories."""
+    def remove(self, uid: str, record: CsiVolumeRecord) -> None:
+        """Remove a pod's record of a volume, and the directories that become empty."""
         directory = self._directory(uid, record)
-        (directory / _RECORD).unlink(missing_ok=True)
-        with suppress(OSError):  # it ends at the first one that still has something
-            for place in (directory, *directory.parents[:3]):
-                place.rmdir()
+        (directory / _RECORD_FILE).unlink(missing_ok=True)
+        with suppress(OSError):  # Stop at the first directory that is not empty.
+            for path in (directory, *directory.parents[:3]):
+                path.rmdir()
 
-    def records(self, uid: str = "*") -> Iterator[tuple[str, Record]]:
-        """Yield the pods that use volumes, and the volumes."""
-        for file in self._pods.glob(f"{uid}/volumes/{_OWN}/*/{_RECORD}"):
+    def records(self, uid: str = "*") -> Iterator[tuple[str, CsiVolumeRecord]]:
+        """Yield the pod uid and record of each volume in use, for one pod or for all."""
+        for file in self._pods.glob(f"{uid}/volumes/{_PLUGIN_DIRECTORY}/*/{_RECORD_FILE}"):
             uid = file.parents[3].name
             try:
                 record = _DECODER.decode(file.read_bytes())
@@ -114,6 +116,6 @@ class Places:
                 continue
             yield uid, record
 
-    def own_records(self) -> Iterator[tuple[str, Record]]:
-        """Yield those that an agent of DeCube mounted."""
-        return ((uid, record) for uid, record in self.records() if record.agent == _AGENT)
+    def own_records(self) -> Iterator[tuple[str, CsiVolumeRecord]]:
+        """Yield the pod uids and records of the volumes that a DeCube agent has mounted."""
+        return ((uid, record) for uid, record in self.records() if record.agent == _AGENT_NAME)

@@ -1,21 +1,24 @@
-"""Finds the CSI drivers of this node.
+"""Registers the CSI drivers of this node, and publishes them in its CSINode and Node.
 
-A driver, or its sidecar node-driver-registrar, has a socket in kubelet's directory for that. The
-agent asks it for the name and socket of the driver, and confirms the registration.
+A driver, or its node-driver-registrar sidecar, puts a socket into `plugins_registry`. Like the
+kubelet's plugin manager, the agent asks it for the driver's name and endpoint, and confirms.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
-from decube.client.kubernetes.resource import Resource
 from decube.containers.rpc import connect, response_of
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
-from decube.parts.orchestrator.agent.csi.client import Driver
+from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
 from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES
+from decube.parts.orchestrator.model.metadata import (
+    labels_of,
+    uid_of,
+)
 from decube.pb.csi import registration_pb2 as pb
 from decube.pb.csi.registration_pb2_grpc import RegistrationStub
 
@@ -25,187 +28,204 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        CSINodeDriver,
+        CSINodeSpec,
+        Node,
+        OwnerReference,
+    )
     from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
-_LOOK_S: Final = 1.0
-_ANSWER_S_MAX: Final = 10.0
-"""One silent program must not keep the others waiting."""
+_POLL_INTERVAL_S: Final = 1.0
+_CALL_TIMEOUT_S: Final = 10.0
+"""Short, so that one unresponsive driver does not block the others."""
 
 
-_COUNT_MAX: Final = 2**31 - 1
+_INT32_MAX: Final = 2**31 - 1
 _log = structlog.get_logger("decube.agent")
 
 
-class _Socket(NamedTuple):
-    """A socket of one process: its successor has another one at the same path."""
+class _RegistrationSocket(NamedTuple):
+    """A registration socket. A restarted driver creates a new one at the same path."""
 
     path: Path
     inode: int
     created_ns: int
 
 
-class _Registered(NamedTuple):
+class _RegisteredDriver(NamedTuple):
     name: str
-    driver: Driver
-    about: NodeGetInfoResponse
+    driver: CsiDriverClient
+    node_info: NodeGetInfoResponse
 
 
-class Drivers:
-    """The drivers that are registered now."""
+class CsiDriverRegistry:
+    """The CSI drivers that are currently registered."""
 
-    def __init__(self, directory: Path, objects: NodeObjects, clock: Clock) -> None:
+    def __init__(self, directory: Path, node_writer: CsiNodeWriter, clock: Clock) -> None:
         self._directory = directory
-        self._objects = objects
+        self._node_writer = node_writer
         self._clock = clock
-        self._found: dict[_Socket, _Registered | None] = {}
-        self._faults: dict[_Socket, str] = {}
+        self._plugins: dict[_RegistrationSocket, _RegisteredDriver | None] = {}
+        self._errors: dict[_RegistrationSocket, str] = {}
 
-    def get(self, name: str) -> Driver:
-        """Return a driver. Raises `Unavailable`."""
-        for one in self._found.values():
-            if one is not None and one.name == name:
-                return one.driver
+    def get(self, name: str) -> CsiDriverClient:
+        """Return the client of a registered driver. Raises `Unavailable`."""
+        for plugin in self._plugins.values():
+            if plugin is not None and plugin.name == name:
+                return plugin.driver
         raise Unavailable(f"the CSI driver {name} is not registered on this node")
 
     async def run(self) -> None:
-        """Follow the directory until cancelled."""
-        is_told = True
+        """Poll the registration directory and update the CSINode until cancelled."""
+        was_written = True
         try:
             while True:
-                await self._look()
-                nodes = {one.name: one.about for one in self._found.values() if one is not None}
+                await self._scan()
+                node_infos = {
+                    plugin.name: plugin.node_info
+                    for plugin in self._plugins.values()
+                    if plugin is not None
+                }
                 try:
-                    await self._objects.write_drivers(nodes)
-                    is_told = True
+                    await self._node_writer.write_drivers(node_infos)
+                    was_written = True
                 except DecubeError as error:
-                    if is_told:
-                        _log.warning("the server does not know the drivers", error=error.message)
-                    is_told = False
-                await self._clock.sleep(_LOOK_S)
+                    if was_written:
+                        _log.warning("cannot update the CSINode", error=error.message)
+                    was_written = False
+                await self._clock.sleep(_POLL_INTERVAL_S)
         finally:
-            for one in self._found.values():
-                if one is not None:
-                    await one.driver.close()
+            for plugin in self._plugins.values():
+                if plugin is not None:
+                    await plugin.driver.close()
 
-    async def _look(self) -> None:
-        """Register new sockets, and forget those that are gone."""
+    async def _scan(self) -> None:
+        """Register the drivers of new sockets, and unregister those whose socket is gone."""
         present = set(_sockets(self._directory))
-        for socket in self._found.keys() - present:
-            gone = self._found.pop(socket)
+        for socket in self._plugins.keys() - present:
+            gone = self._plugins.pop(socket)
             if gone is not None:
-                _log.info("a driver has gone", driver=gone.name)
+                _log.info("a driver is unregistered", driver=gone.name)
                 await gone.driver.close()
-        for socket in sorted(present - self._found.keys()):
+        for socket in sorted(present - self._plugins.keys()):
             try:
-                self._found[socket] = await _register(socket.path)
+                self._plugins[socket] = await _register(socket.path)
             except DecubeError as error:
-                if self._faults.get(socket) != error.message:
+                if self._errors.get(socket) != error.message:
                     path = str(socket.path)
                     _log.warning("a driver cannot register", socket=path, error=error.message)
-                self._faults[socket] = error.message
-        self._faults = {one: text for one, text in self._faults.items() if one in present}
+                self._errors[socket] = error.message
+        self._errors = {
+            socket: message for socket, message in self._errors.items() if socket in present
+        }
 
 
-def _sockets(directory: Path) -> list[_Socket]:
-    found = []
+def _sockets(directory: Path) -> list[_RegistrationSocket]:
+    sockets = []
     for path in directory.rglob("*"):
         with suppress(FileNotFoundError):
             if path.is_socket() and not path.name.startswith("."):
                 status = path.stat()
-                found.append(_Socket(path, status.st_ino, status.st_mtime_ns))
-    return found
+                sockets.append(_RegistrationSocket(path, status.st_ino, status.st_mtime_ns))
+    return sockets
 
 
-async def _register(socket: Path) -> _Registered | None:
-    """Return the driver of a socket, None if it is of another kind. Raises `DecubeError`."""
+async def _register(socket: Path) -> _RegisteredDriver | None:
+    """Register the driver behind a socket; None if it is not a CSI plugin. Raises `DecubeError`."""
     channel = connect(socket)
     registration = RegistrationStub(channel)
 
     async def confirm(error: str = "") -> None:
         status = pb.RegistrationStatus(plugin_registered=not error, error=error)
-        await response_of(registration.NotifyRegistrationStatus(status, timeout=_ANSWER_S_MAX))
+        await response_of(registration.NotifyRegistrationStatus(status, timeout=_CALL_TIMEOUT_S))
 
     try:
-        plugin = await response_of(registration.GetInfo(pb.InfoRequest(), timeout=_ANSWER_S_MAX))
+        plugin = await response_of(registration.GetInfo(pb.InfoRequest(), timeout=_CALL_TIMEOUT_S))
         if plugin.type != "CSIPlugin":
             return None
-        if not any(one.lstrip("v").startswith("1.") for one in plugin.supported_versions):
-            text = f"{plugin.name} does not support version 1 of CSI"
-            await confirm(text)
-            raise Invalid(text, field="version")
-        driver = Driver(socket.parent / (plugin.endpoint or socket))
+        if not any(version.lstrip("v").startswith("1.") for version in plugin.supported_versions):
+            message = f"{plugin.name} does not support version 1 of CSI"
+            await confirm(message)
+            raise Invalid(message, field="version")
+        driver = CsiDriverClient(socket.parent / (plugin.endpoint or socket))
         try:
-            about = await driver.about_node(_ANSWER_S_MAX)
+            node_info = await driver.node_info(_CALL_TIMEOUT_S)
             await confirm()
         except DecubeError as error:
             await driver.close()
             await confirm(error.message)
             raise
-        _log.info("a driver is registered", driver=plugin.name, node=about.node_id)
-        return _Registered(plugin.name, driver, about)
+        _log.info("a driver is registered", driver=plugin.name, node=node_info.node_id)
+        return _RegisteredDriver(plugin.name, driver, node_info)
     finally:
         await channel.close()
 
 
-class NodeObjects:
-    """The objects of one node. What has not changed is not written again."""
+class CsiNodeWriter:
+    """Writes this node's CSINode, topology labels and `volumesInUse`, when they change."""
 
     def __init__(self, api: KubernetesClient, name: str) -> None:
         self._api = api
         self._name = name
-        self._drivers: list[Object] | None = None
+        self._drivers: list[CSINodeDriver] | None = None
         self._in_use: list[str] | None = None
 
-    async def write_drivers(self, nodes: Mapping[str, NodeGetInfoResponse]) -> None:
-        """Write the registered drivers. Raises `DecubeError`."""
-        drivers = [_driver(name, about) for name, about in sorted(nodes.items())]
+    async def write_drivers(self, node_infos: Mapping[str, NodeGetInfoResponse]) -> None:
+        """Write the registered drivers to the CSINode and label the Node. Raises `DecubeError`."""
+        drivers = [
+            _csi_node_driver(name, node_info) for name, node_info in sorted(node_infos.items())
+        ]
         if drivers == self._drivers:
             return
-        node = await self._api.call("GET", NODES.path(name=self._name))
+        node = await self._api.get(NODES, "", self._name)
         labels = {
             name: value
-            for about in nodes.values()
-            for name, value in about.accessible_topology.segments.items()
+            for node_info in node_infos.values()
+            for name, value in node_info.accessible_topology.segments.items()
         }
-        if not labels.items() <= node["metadata"].get("labels", {}).items():
-            change = {"metadata": {"labels": labels}}
-            await self._api.patch(NODES, "", self._name, change)
+        if not labels.items() <= labels_of(node).items():
+            patch = {"metadata": {"labels": labels}}
+            await self._api.patch(NODES, "", self._name, patch)
         await self._write_csi_node(node, drivers)
         self._drivers = drivers
 
-    async def _write_csi_node(self, node: Object, drivers: list[Object]) -> None:
-        path = CSI_NODES.path(name=self._name)
+    async def _write_csi_node(self, node: Node, drivers: list[CSINodeDriver]) -> None:
+        name = self._name
         try:
-            found = await self._api.call("GET", path)
+            csi_node = await self._api.get(CSI_NODES, "", name)
         except NotFound:
-            found = None
-        owner = {"apiVersion": "v1", "kind": "Node", "name": self._name}
-        owner["uid"] = node["metadata"]["uid"]
-        if found is not None and found["metadata"].get("ownerReferences") != [owner]:
-            await self._api.call("DELETE", path)  # that of a former node with this name
-            found = None
-        if found is None:
-            metadata = {"name": self._name, "ownerReferences": [owner]}
-            item = {"metadata": metadata, "spec": {"drivers": drivers}}
-            await self._api.call("POST", CSI_NODES.path(), item)
-        elif (found["spec"].get("drivers") or []) != drivers:
-            await self._api.call("PUT", path, {**found, "spec": {"drivers": drivers}})
+            csi_node = None
+        owner: OwnerReference = {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "name": name,
+            "uid": uid_of(node),
+        }
+        if csi_node is not None and csi_node["metadata"].get("ownerReferences") != [owner]:
+            await self._api.delete(CSI_NODES, "", name)  # It belongs to a previous Node.
+            csi_node = None
+        spec: CSINodeSpec = {"drivers": drivers}
+        if csi_node is None:
+            metadata = {"name": name, "ownerReferences": [owner]}
+            await self._api.create(CSI_NODES, "", {"metadata": metadata, "spec": spec})
+        elif (csi_node["spec"].get("drivers") or []) != drivers:
+            await self._api.update(CSI_NODES, "", name, {**csi_node, "spec": spec})
 
     async def write_in_use(self, volumes: list[str]) -> None:
-        """Write which attached volumes are mounted. Raises `DecubeError`."""
+        """Write `status.volumesInUse`, which keeps volumes attached. Raises `DecubeError`."""
         if volumes != self._in_use:
-            change = {"status": {"volumesInUse": volumes or None}}
-            await self._api.patch(NODES, "", self._name, change, "status")
+            patch = {"status": {"volumesInUse": volumes or None}}
+            await self._api.patch(NODES, "", self._name, patch, "status")
             self._in_use = volumes
 
 
-def _driver(name: str, about: NodeGetInfoResponse) -> Object:
-    found: dict[str, Any] = {
+def _csi_node_driver(name: str, node_info: NodeGetInfoResponse) -> CSINodeDriver:
+    driver: CSINodeDriver = {
         "name": name,
-        "nodeID": about.node_id,
-        "topologyKeys": sorted(about.accessible_topology.segments),
+        "nodeID": node_info.node_id,
+        "topologyKeys": sorted(node_info.accessible_topology.segments),
     }
-    if about.max_volumes_per_node > 0:
-        found["allocatable"] = {"count": min(about.max_volumes_per_node, _COUNT_MAX)}
-    return found
+    if node_info.max_volumes_per_node > 0:
+        driver["allocatable"] = {"count": min(node_info.max_volumes_per_node, _INT32_MAX)}
+    return driver

@@ -1,14 +1,20 @@
-"""What a pod wants of a CSI volume, as a function of the objects that describe it."""
+"""Derives the parameters of CSI calls from a pod's volume and its CSIDriver. It does no I/O."""
 
 from __future__ import annotations
 
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.agent.csi.client import KNOWS_WRITERS, SETS_GROUP
-from decube.parts.orchestrator.agent.csi.paths import Record
-from decube.parts.orchestrator.agent.references import NotConfigured
+from decube.parts.orchestrator.agent.csi.client import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP
+from decube.parts.orchestrator.agent.csi.paths import CsiVolumeRecord
+from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import attachment_name, requires_attachment
 from decube.pb.csi.csi_pb2 import VolumeCapability
@@ -16,8 +22,17 @@ from decube.pb.csi.csi_pb2 import VolumeCapability
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.agent.references import Claimed
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.references import BoundClaim
+    from decube.parts.orchestrator.model.api import (
+        CSIDriver,
+        CSIDriverSpec,
+        CSIPersistentVolumeSource,
+        CSIVolumeSource,
+        PersistentVolume,
+        Pod,
+        SecretReference,
+        Volume,
+    )
 
 _MODE = VolumeCapability.AccessMode
 _MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {
@@ -26,98 +41,102 @@ _MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {
     "ReadOnlyMany": _MODE.MULTI_NODE_READER_ONLY,
     "ReadWriteMany": _MODE.MULTI_NODE_MULTI_WRITER,
 }
-_EXACT_MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {
+_SINGLE_NODE_MULTI_WRITER_MODES: Final[Mapping[str, _MODE.Mode.ValueType]] = {
     **_MODES,
     "ReadWriteOnce": _MODE.SINGLE_NODE_MULTI_WRITER,
     "ReadWriteOncePod": _MODE.SINGLE_NODE_SINGLE_WRITER,
 }
-"""For drivers that distinguish one pod from several on one node."""
-_TOKEN_S: Final = 3600
-_WAITS_FOR_NODE: Final = ("NodeResizePending", "NodeResizeInProgress")
+"""For drivers with the capability `SINGLE_NODE_MULTI_WRITER`."""
+_DEFAULT_TOKEN_EXPIRATION_S: Final = 3600
+_NODE_RESIZE_STATUSES: Final = ("NodeResizePending", "NodeResizeInProgress")
 
 
-class Use(NamedTuple):
-    """A volume as one pod uses it.
+class CsiVolumeSpec(NamedTuple):
+    """A CSI volume as one pod mounts it, with the keys of the Secrets for each CSI call."""
 
-    `source` is the part of an object that names the driver, and the Secrets for the driver's steps
-    are given by namespace and name.
-    """
-
-    record: Record
-    source: Object
+    record: CsiVolumeRecord
+    source: CSIVolumeSource | CSIPersistentVolumeSource
     is_read_only: bool
     access_modes: tuple[str, ...] = ("ReadWriteOnce",)
-    options: tuple[str, ...] = ()
-    stage_secret: tuple[str, str] | None = None
-    publish_secret: tuple[str, str] | None = None
-    growth_secret: tuple[str, str] | None = None
+    mount_options: tuple[str, ...] = ()
+    stage_secret: ObjectKey | None = None
+    publish_secret: ObjectKey | None = None
+    expand_secret: ObjectKey | None = None
 
     @property
     def is_ephemeral(self) -> bool:
-        """Whether the volume begins and ends with its pod."""
+        """Whether this is an inline volume, which lives only as long as its pod."""
         return self.record.volume_lifecycle_mode == "Ephemeral"
 
 
-def use_of_own(pod: Object, volume: Object, driver: Object | None) -> Use:
-    """Return the use of a volume that only this pod has. Raises `NotConfigured`."""
-    source, uid = volume["csi"], pod["metadata"]["uid"]
+def inline_volume_spec(pod: Pod, volume: Volume, driver: CSIDriver | None) -> CsiVolumeSpec:
+    """Return the spec of an inline `csi` volume. Raises `PodConfigError`."""
+    source, uid = volume["csi"], uid_of(pod)
     if "Ephemeral" not in _spec(driver).get("volumeLifecycleModes", ()):
-        raise NotConfigured(f"the driver {source['driver']} has no volumes for single pods")
+        raise PodConfigError(f"the driver {source['driver']} has no volumes for single pods")
     handle = sha256(f"{uid}{volume['name']}".encode()).hexdigest()
-    record = Record(
+    record = CsiVolumeRecord(
         spec_vol_id=volume["name"],
         volume_handle=f"csi-{handle}",
         driver_name=source["driver"],
         volume_lifecycle_mode="Ephemeral",
     )
     secret = source.get("nodePublishSecretRef")
-    return Use(
+    return CsiVolumeSpec(
         record,
         source,
         is_read_only=bool(source.get("readOnly")),
-        publish_secret=(pod["metadata"]["namespace"], secret["name"]) if secret else None,
+        publish_secret=(namespace_of(pod), secret["name"]) if secret else None,
     )
 
 
-def use_of_claimed(volume: Object, driver: Object | None, node: str, *, is_read_only: bool) -> Use:
-    """Return the use of a persistent volume."""
+def persistent_volume_spec(
+    volume: PersistentVolume, driver: CSIDriver | None, node: str, *, is_read_only: bool
+) -> CsiVolumeSpec:
+    """Return the spec of a PersistentVolume with a `csi` source."""
     spec, source = volume["spec"], volume["spec"]["csi"]
-    record = Record(
-        spec_vol_id=volume["metadata"]["name"],
+    record = CsiVolumeRecord(
+        spec_vol_id=name_of(volume),
         volume_handle=source["volumeHandle"],
         driver_name=source["driver"],
         node_name=node,
         attachment_id=attachment_name(source, node) if requires_attachment(driver) else "",
         is_block=spec.get("volumeMode") == "Block",
     )
-    return Use(
+    return CsiVolumeSpec(
         record,
         source,
         is_read_only,
         access_modes=tuple(spec.get("accessModes") or ("ReadWriteOnce",)),
-        options=tuple(spec.get("mountOptions") or ()),
-        stage_secret=_place(source.get("nodeStageSecretRef")),
-        publish_secret=_place(source.get("nodePublishSecretRef")),
-        growth_secret=_place(source.get("nodeExpandSecretRef")),
+        mount_options=tuple(spec.get("mountOptions") or ()),
+        stage_secret=_secret_key(source.get("nodeStageSecretRef")),
+        publish_secret=_secret_key(source.get("nodePublishSecretRef")),
+        expand_secret=_secret_key(source.get("nodeExpandSecretRef")),
     )
 
 
-def capability(use: Use, abilities: frozenset[int], group: int | None) -> VolumeCapability:
-    """Return how a volume is to be mounted."""
-    modes = _EXACT_MODES if KNOWS_WRITERS in abilities else _MODES
-    mode = _MODE(mode=modes[use.access_modes[0]])
-    if use.record.is_block:
+def volume_capability(
+    volume_spec: CsiVolumeSpec, capabilities: frozenset[int], fs_group: int | None
+) -> VolumeCapability:
+    """Return the `VolumeCapability` with which a volume is staged and published."""
+    modes = _SINGLE_NODE_MULTI_WRITER_MODES if SINGLE_NODE_MULTI_WRITER in capabilities else _MODES
+    mode = _MODE(mode=modes[volume_spec.access_modes[0]])
+    if volume_spec.record.is_block:
         return VolumeCapability(block=VolumeCapability.BlockVolume(), access_mode=mode)
     mount = VolumeCapability.MountVolume(
-        fs_type=use.source.get("fsType", ""),
-        mount_flags=use.options,
-        volume_mount_group=str(group) if group is not None and SETS_GROUP in abilities else "",
+        fs_type=volume_spec.source.get("fsType", ""),
+        mount_flags=volume_spec.mount_options,
+        volume_mount_group=str(fs_group)
+        if fs_group is not None and VOLUME_MOUNT_GROUP in capabilities
+        else "",
     )
     return VolumeCapability(mount=mount, access_mode=mode)
 
 
-def about_pod(pod: Object, use: Use, driver: Object | None) -> dict[str, str]:
-    """Return what a driver wants to know about the pod."""
+def pod_info_attributes(
+    pod: Pod, volume_spec: CsiVolumeSpec, driver: CSIDriver | None
+) -> dict[str, str]:
+    """Return the pod's volume attributes for a driver with `podInfoOnMount`."""
     if not _spec(driver).get("podInfoOnMount"):
         return {}
     metadata, prefix = pod["metadata"], "csi.storage.k8s.io"
@@ -126,52 +145,52 @@ def about_pod(pod: Object, use: Use, driver: Object | None) -> dict[str, str]:
         f"{prefix}/pod.namespace": metadata["namespace"],
         f"{prefix}/pod.uid": metadata["uid"],
         f"{prefix}/serviceAccount.name": pod["spec"].get("serviceAccountName", "default"),
-        f"{prefix}/ephemeral": "true" if use.is_ephemeral else "false",
+        f"{prefix}/ephemeral": "true" if volume_spec.is_ephemeral else "false",
     }
 
 
-def wanted_tokens(driver: Object | None) -> list[tuple[str, int]]:
-    """Return the audiences for which a driver needs tokens of the pod, and their times."""
+def token_requests(driver: CSIDriver | None) -> list[tuple[str, int]]:
+    """Return the audience and `expirationSeconds` of each of a driver's `tokenRequests`."""
     return [
-        (one["audience"], one.get("expirationSeconds", _TOKEN_S))
-        for one in _spec(driver).get("tokenRequests", ())
+        (request["audience"], request.get("expirationSeconds", _DEFAULT_TOKEN_EXPIRATION_S))
+        for request in _spec(driver).get("tokenRequests", ())
     ]
 
 
-def takes_tokens_as_secrets(driver: Object | None) -> bool:
-    """Return whether the tokens are among the secrets, which drivers do not log."""
+def has_tokens_in_secrets(driver: CSIDriver | None) -> bool:
+    """Return `serviceAccountTokenInSecrets`: tokens go in `secrets`, which drivers do not log."""
     return bool(_spec(driver).get("serviceAccountTokenInSecrets"))
 
 
-def wants_renewal(driver: Object | None) -> bool:
-    """Return whether a volume is mounted again at times, because its content changes."""
+def requires_republish(driver: CSIDriver | None) -> bool:
+    """Return `requiresRepublish`: whether volumes are published again periodically."""
     return bool(_spec(driver).get("requiresRepublish"))
 
 
-def takes_group(use: Use, driver: Object | None) -> bool:
-    """Return whether the agent gives the files of a volume to the group of a pod."""
+def supports_fs_group(volume_spec: CsiVolumeSpec, driver: CSIDriver | None) -> bool:
+    """Return whether the driver's `fsGroupPolicy` lets the agent apply `fsGroup` to a volume."""
     policy = _spec(driver).get("fsGroupPolicy", "ReadWriteOnceWithFSType")
-    if use.is_read_only or use.record.is_block or policy == "None":
+    if volume_spec.is_read_only or volume_spec.record.is_block or policy == "None":
         return False
-    is_single = bool({"ReadWriteOnce", "ReadWriteOncePod"} & set(use.access_modes))
-    return policy == "File" or (bool(use.source.get("fsType")) and is_single)
+    is_single_node = bool({"ReadWriteOnce", "ReadWriteOncePod"} & set(volume_spec.access_modes))
+    return policy == "File" or (bool(volume_spec.source.get("fsType")) and is_single_node)
 
 
-def _spec(driver: Object | None) -> dict[str, Any]:
+def _spec(driver: CSIDriver | None) -> CSIDriverSpec:
     return {} if driver is None else driver["spec"]
 
 
-def _place(reference: Mapping[str, str] | None) -> tuple[str, str] | None:
+def _secret_key(reference: SecretReference | None) -> ObjectKey | None:
     return None if reference is None else (reference.get("namespace", ""), reference["name"])
 
 
-def size_to_reach(claimed: Claimed) -> str:
-    """Return the size that a volume must have on this node, "" if nothing is left to do."""
-    status = claimed.claim["status"]
+def pending_resize(bound: BoundClaim) -> str:
+    """Return the size to which the node must expand a claim's volume, "" if none is pending."""
+    status = bound.claim["status"]
     pending = conditions.find_condition(status.get("conditions"), "FileSystemResizePending")
     progress = status.get("allocatedResourceStatuses", {}).get("storage")
-    if pending.get("status") != "True" and progress not in _WAITS_FOR_NODE:
+    if pending.get("status") != "True" and progress not in _NODE_RESIZE_STATUSES:
         return ""
-    size: str = claimed.volume["spec"]["capacity"]["storage"]
-    reached = status.get("capacity", {}).get("storage", "0")
-    return size if parse_quantity(size).nano > parse_quantity(reached).nano else ""
+    size = bound.volume["spec"]["capacity"]["storage"]
+    current = status.get("capacity", {}).get("storage", "0")
+    return size if parse_quantity(size).nano > parse_quantity(current).nano else ""

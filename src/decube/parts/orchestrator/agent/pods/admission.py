@@ -1,7 +1,7 @@
-"""Whether a node takes a new pod. A refused pod fails with the reason that a kubelet gives.
+"""Admits or rejects new pods, like the kubelet's `PodAdmitHandler`s. A rejected pod fails.
 
-The scheduler has found room for the pods that it binds, so only the requests of pods that name
-their node themselves are checked. A pod that has begun here is never refused, nor is a static one.
+The scheduler has already checked that the pods it binds fit, so resources are checked only for
+pods that were created with `nodeName`. Static pods and pods that have started here skip admission.
 """
 
 from __future__ import annotations
@@ -9,8 +9,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.pods import is_scheduled
+from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY, is_scheduled
 from decube.parts.orchestrator.model.resource_lists import (
+    CPU,
+    POD_COUNT,
+    ResourceList,
     add_resources,
     parse_resources,
     pod_requests,
@@ -20,64 +23,64 @@ from decube.parts.orchestrator.model.sysctls import SAFE_SYSCTLS_SINCE
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.model.resource_lists import ResourceList
+    from decube.parts.orchestrator.model.api import Pod
 
-_CRITICAL: Final = 2_000_000_000
-"""The node does not work without pods of this priority. A kubelet also takes them when full."""
-_SHORT: Final = (
+_INSUFFICIENT_RESOURCE: Final = (
     "Pod was rejected: Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}"
 )
-_SWAPPED: Final = str.maketrans("./", "/.")
+_SWAP_SEPARATORS: Final = str.maketrans("./", "/.")
 
 
-class Refusal(NamedTuple):
-    """Why a pod fails without a start."""
+class PodRejection(NamedTuple):
+    """The `status.reason` and `status.message` of a pod that the node has rejected."""
 
     reason: str
     message: str
 
 
-class Admission(NamedTuple):
-    """The rules of a node. `sysctls` are the allowed unsafe ones; a name can end with `*`."""
+class NodeAdmission(NamedTuple):
+    """The admission checks of a node. An entry of `allowed_unsafe_sysctls` may end with `*`."""
 
-    sysctls: tuple[str, ...]
+    allowed_unsafe_sysctls: tuple[str, ...]
     allocatable: Callable[[], Mapping[str, str]]
 
-    def refusal_of(self, pod: Object, others: Iterable[Object]) -> Refusal | None:
-        """Return why a pod may not start next to the others that have room here."""
-        for setting in pod["spec"].get("securityContext", {}).get("sysctls", ()):
-            if not self._is_allowed(_dotted(setting["name"])):
-                text = f'Pod was rejected: forbidden sysctl: "{setting["name"]}" not allowlisted'
-                return Refusal("SysctlForbidden", text)
-        if is_scheduled(pod) or pod["spec"].get("priority", 0) >= _CRITICAL:
+    def admit(self, pod: Pod, active_pods: Iterable[Pod]) -> PodRejection | None:
+        """Return why a pod cannot run next to the node's active pods, None to admit it."""
+        for sysctl in pod["spec"].get("securityContext", {}).get("sysctls", ()):
+            if not self._is_sysctl_allowed(_normalize_sysctl(sysctl["name"])):
+                message = f'Pod was rejected: forbidden sysctl: "{sysctl["name"]}" not allowlisted'
+                return PodRejection("SysctlForbidden", message)
+        if is_scheduled(pod) or pod["spec"].get("priority", 0) >= SYSTEM_CRITICAL_PRIORITY:
             return None
-        return self._shortage(_requests_of(pod), [_requests_of(one) for one in others])
+        return self._check_fit(_requests_of(pod), list(map(_requests_of, active_pods)))
 
-    def _is_allowed(self, name: str) -> bool:
+    def _is_sysctl_allowed(self, name: str) -> bool:
         return name in SAFE_SYSCTLS_SINCE or any(
-            name.startswith(one[:-1]) if one.endswith("*") else name == one
-            for one in map(_dotted, self.sysctls)
+            name.startswith(pattern[:-1]) if pattern.endswith("*") else name == pattern
+            for pattern in map(_normalize_sysctl, self.allowed_unsafe_sysctls)
         )
 
-    def _shortage(self, wanted: ResourceList, others: list[ResourceList]) -> Refusal | None:
-        """Return the first resource that is short. Those that the node does not list are free."""
+    def _check_fit(self, requests: ResourceList, in_use: list[ResourceList]) -> PodRejection | None:
+        """Reject for the first insufficient resource, ignoring those not in `allocatable`."""
         allocatable = parse_resources(self.allocatable())
-        for name in sorted(wanted.keys() & allocatable.keys()):
-            requested, capacity = wanted[name], allocatable[name]
-            used = capacity._replace(nano=sum(one[name].nano for one in others if name in one))
+        for name in sorted(requests.keys() & allocatable.keys()):
+            requested, capacity = requests[name], allocatable[name]
+            used = capacity._replace(
+                nano=sum(usage[name].nano for usage in in_use if name in usage)
+            )
             if requested.nano and requested.nano + used.nano > capacity.nano:
-                numbers = (
-                    one.milli if name == "cpu" else one.value for one in (requested, used, capacity)
+                values = (
+                    quantity.milli if name == CPU else quantity.value
+                    for quantity in (requested, used, capacity)
                 )
-                return Refusal(f"OutOf{name}", _SHORT.format(name, *numbers))
+                return PodRejection(f"OutOf{name}", _INSUFFICIENT_RESOURCE.format(name, *values))
         return None
 
 
-def _requests_of(pod: Object) -> ResourceList:
-    return add_resources(pod_requests(pod["spec"]), parse_resources({"pods": "1"}))
+def _requests_of(pod: Pod) -> ResourceList:
+    return add_resources(pod_requests(pod["spec"]), parse_resources({POD_COUNT: "1"}))
 
 
-def _dotted(name: str) -> str:
-    """Return `net.ipv4.tcp_rmem` for `net/ipv4/tcp_rmem`."""
-    return name.translate(_SWAPPED) if re.match(r"[^./]*/", name) else name
+def _normalize_sysctl(name: str) -> str:
+    """Return a sysctl name with dots as separators: `net.ipv4.tcp_rmem` for `net/ipv4/tcp_rmem`."""
+    return name.translate(_SWAP_SEPARATORS) if re.match(r"[^./]*/", name) else name

@@ -1,4 +1,4 @@
-"""What all pods of a node share: the runtime, the API, and the helpers of the agent."""
+"""The components that all pod workers of a node share, like the fields of the `Kubelet` struct."""
 
 from __future__ import annotations
 
@@ -9,193 +9,208 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
+from decube.parts.orchestrator.agent.events import NodeEventRecorder
 from decube.parts.orchestrator.agent.runtime.cri_config import (
-    MESSAGE_POLICY,
+    MESSAGE_POLICY_ANNOTATION,
     POD_NAME_LABEL,
     POD_NAMESPACE_LABEL,
     POD_UID_LABEL,
-    log_directory,
 )
-from decube.parts.orchestrator.agent.runtime.log_tail import last_words
-from decube.parts.orchestrator.agent.runtime.prober import Probes
-from decube.parts.orchestrator.agent.runtime.state import Runs
-from decube.parts.orchestrator.agent.volumes.manager import Volumes
-
-from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
-from decube.parts.orchestrator.agent.events import Events
-from decube.parts.orchestrator.agent.runtime.hooks import Hooks
-from decube.parts.orchestrator.agent.runtime.images import ImageKeeper
+from decube.parts.orchestrator.agent.runtime.handlers import LifecycleHooks
+from decube.parts.orchestrator.agent.runtime.images import ImageManager
+from decube.parts.orchestrator.agent.runtime.logs import log_directory, termination_message_from_log
+from decube.parts.orchestrator.agent.runtime.prober import Prober
+from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
+from decube.parts.orchestrator.agent.volumes.manager import VolumeManager
 from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod, patch_pod_status
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from datetime import datetime
     from pathlib import Path
-
-    from decube.parts.orchestrator.agent.csi.mounter import CsiVolumes
-    from decube.parts.orchestrator.agent.pods.static_pods import StaticPods
-    from decube.parts.orchestrator.agent.runtime.cri_config import Facts
-    from decube.parts.orchestrator.agent.runtime.status import Reason
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import ContainerInstance
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
     from decube.parts.orchestrator.agent.network.policies import Policies
-    from decube.parts.orchestrator.agent.references import References
+    from decube.parts.orchestrator.agent.pods.static_pods import StaticPods
+    from decube.parts.orchestrator.agent.references import ReferencedObjects
+    from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
+    from decube.parts.orchestrator.agent.runtime.state import WaitingReason
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod, PodStatus
 
 
-_ENDED_MAX: Final = 10_000
+_EXITED_CACHE_MAX: Final = 10_000
 
 
-class Node:
-    """The shared parts, and small operations on them.
+class NodeContext:
+    """Gives pod workers, streams and eviction the runtime, the API, volumes, images and probes.
 
-    `changed` gets the id of a pod at which its worker should look again.
+    The `PodManager` sets `wake_worker`, which requests a sync of the pod with a uid.
     """
 
-    def __init__(  # noqa: PLR0913 - what the agent decides
+    def __init__(  # noqa: PLR0913 - the agent's wiring
         self,
         api: KubernetesClient,
         runtime: ContainerRuntime,
         clock: Clock,
         *,
-        references: References,
+        references: ReferencedObjects,
         policies: Policies | None,
-        static: StaticPods,
+        static_pods: StaticPods,
         name: str,
         address: str,
-        facts: Facts,
+        config: NodeConfig,
         directory: Path,
-        csi: CsiVolumes,
+        csi: CsiMounter,
         local: LocalVolumes,
     ) -> None:
         self.name = name
         self.address = address
-        self.facts = facts
+        self.config = config
         self.runtime = runtime
-        self.changed: Callable[[str], None] = lambda _: None
-        self.events = Events(api, clock, name)
+        self.wake_worker: Callable[[str], None] = lambda _: None
+        self.events = NodeEventRecorder(api, clock, name)
         self.references = references
-        self.static = static
+        self.static_pods = static_pods
         self._policies = policies
-        self.images = ImageKeeper(runtime, self.references, self.events, clock)
-        self.volumes = Volumes(directory, self.references, csi, self.events, clock, local=local)
-        self.probes = Probes(runtime, self.events, self._wake)
-        self.hooks = Hooks(runtime, self.events)
-        self.waits: dict[str, dict[str, Reason]] = {}
-        """Why containers do not start, by the id of their pod and their name."""
+        self.images = ImageManager(runtime, self.references, self.events, clock)
+        self.volumes = VolumeManager(
+            directory, self.references, csi, self.events, clock, local=local
+        )
+        self.prober = Prober(runtime, self.events, self._wake)
+        self.hooks = LifecycleHooks(runtime, self.events)
+        self.waiting_reasons: dict[str, dict[str, WaitingReason]] = {}
+        """Why containers are waiting, by pod uid and container name."""
         self._api = api
         self.clock = clock
-        # How containers ended does not change any more.
-        self._ended: dict[str, ContainerInstance] = {}
+        # The status of an exited instance never changes, so it is cached.
+        self._exited: dict[str, ContainerInstance] = {}
 
     def _wake(self, uid: str) -> None:
-        self.changed(uid)
-
-    def now(self) -> datetime:
-        """Return the time."""
-        return self.clock.now()
+        self.wake_worker(uid)
 
     def now_ns(self) -> int:
-        """Return the time as the runtime has it."""
+        """Return the time of the system clock, which the runtime's timestamps use."""
         return time.time_ns()
 
-    async def runs_of(self, uid: str) -> Runs:
-        """Return what the runtime has of a pod."""
+    async def runtime_state(self, uid: str) -> PodRuntimeState:
+        """Return a pod's sandboxes and container instances, like the kubelet's `GetPodStatus`."""
         labels = {POD_UID_LABEL: uid}
-        pods, found = await asyncio.gather(
+        sandboxes, listed = await asyncio.gather(
             self.runtime.list_sandboxes(labels), self.runtime.list_containers(labels)
         )
-        complete = await asyncio.gather(*(self._complete(uid, run) for run in found))
-        return Runs(pods, complete)
+        containers = await asyncio.gather(
+            *(self._with_status(uid, instance) for instance in listed)
+        )
+        return PodRuntimeState(sandboxes, containers)
 
-    async def _complete(self, uid: str, run: ContainerInstance) -> ContainerInstance:
-        """Return a run with its times, and how it ended."""
-        if run.id in self._ended:
-            return self._ended[run.id]
+    async def _with_status(self, uid: str, listed: ContainerInstance) -> ContainerInstance:
+        """Add the timestamps, exit code and termination message to a listed instance."""
+        if listed.id in self._exited:
+            return self._exited[listed.id]
         try:
-            complete = await self.runtime.with_status(run)
+            instance = await self.runtime.with_status(listed)
         except NotFound:
-            return run
-        if complete.state == "exited":
-            complete = replace(complete, message=self._message_of(uid, complete))
-            if len(self._ended) >= _ENDED_MAX:
-                self._ended.clear()
-            self._ended[run.id] = complete
-        return complete
+            return listed
+        if instance.state == "exited":
+            instance = replace(instance, message=self._termination_message(uid, instance))
+            if len(self._exited) >= _EXITED_CACHE_MAX:
+                self._exited.clear()
+            self._exited[listed.id] = instance
+        return instance
 
-    def _message_of(self, uid: str, run: ContainerInstance) -> str:
-        """Return what a container that has ended says about it."""
-        message = self.volumes.message_of(uid, run.name) or run.message
-        is_mute = run.exit_code and not message
-        if not is_mute or run.annotations.get(MESSAGE_POLICY) != "FallbackToLogsOnError":
+    def _termination_message(self, uid: str, instance: ContainerInstance) -> str:
+        """Return the termination message of an exited instance, by `terminationMessagePolicy`."""
+        message = self.volumes.termination_message(uid, instance.name) or instance.message
+        has_failed_silently = instance.exit_code and not message
+        if (
+            not has_failed_silently
+            or instance.annotations.get(MESSAGE_POLICY_ANNOTATION) != "FallbackToLogsOnError"
+        ):
             return message
         metadata = {
-            "namespace": run.labels[POD_NAMESPACE_LABEL],
-            "name": run.labels[POD_NAME_LABEL],
+            "namespace": instance.labels[POD_NAMESPACE_LABEL],
+            "name": instance.labels[POD_NAME_LABEL],
             "uid": uid,
         }
-        directory = log_directory({"metadata": metadata}, self.facts.logs)
-        return last_words(directory / run.name / f"{run.attempt}.log")
+        directory = log_directory({"metadata": metadata}, self.config.log_root)
+        return termination_message_from_log(directory / instance.name / f"{instance.attempt}.log")
 
-    def with_addresses(self, pod: Object, found: list[str]) -> Object:
-        """Return a pod with its own addresses, which containers can ask for."""
-        found = found or [self.address]
-        addresses = {"podIP": found[0], "podIPs": [{"ip": one} for one in found]}
-        hosts = {"hostIP": self.address, "hostIPs": [{"ip": self.address}]}
-        return {**pod, "status": {**pod.get("status", {}), **addresses, **hosts}}
+    def with_ips(self, pod: Pod, pod_ips: list[str]) -> Pod:
+        """Return a pod with `podIPs` and `hostIPs` in its status, for the downward API."""
+        pod_ips = pod_ips or [self.address]
+        status: PodStatus = {
+            **pod.get("status", {}),
+            "podIP": pod_ips[0],
+            "podIPs": [{"ip": ip} for ip in pod_ips],
+            "hostIP": self.address,
+            "hostIPs": [{"ip": self.address}],
+        }
+        return {**pod, "status": status}
 
-    def note_address(self, pod: Object, address: str) -> None:
-        """Note a pod for which network policies can count."""
+    def register_pod_ip(self, pod: Pod, ip: str) -> None:
+        """Tell the network policy controller the IP of a running pod."""
         if self._policies is not None:
-            self._policies.note(pod, address)
+            self._policies.note(pod, ip)
 
-    async def protect(self, pod: Object) -> None:
+    async def apply_network_policies(self, pod: Pod) -> None:
         """Apply the network policies of a pod before a container starts. Raises `Unavailable`."""
-        uid = pod["metadata"]["uid"]
+        uid = uid_of(pod)
         if self._policies is not None:
-            await self._policies.protect(uid, can_wait=uid not in self.static.pods)
+            await self._policies.protect(uid, can_wait=uid not in self.static_pods.pods)
 
-    async def write_status(self, pod: Object, status: Object, *, is_forced: bool = True) -> Object:
-        """Write the status of a pod, and return the pod; unchanged if it is another one now.
+    async def write_status(self, pod: Pod, status: PodStatus, *, is_forced: bool = True) -> Pod:
+        """Patch a pod's status and return the updated pod. `NotFound` and `Conflict` are ignored.
 
-        Unless it is forced, nothing is written over a newer version: that can have a condition of
-        another program, or the phase of an eviction.
+        Unless `is_forced`, `resourceVersion` is a precondition: a newer version may have another
+        controller's condition, or the phase of an eviction.
         """
-        shown = self.static.in_api(pod)
-        if shown is None:
+        api_pod = self.static_pods.to_api(pod)
+        if api_pod is None:
             return {**pod, "status": status}
-        has_version = "resourceVersion" in shown["metadata"]
-        unchanged = ("uid", "resourceVersion") if has_version and not is_forced else ("uid",)
+        has_version = "resourceVersion" in api_pod["metadata"]
+        preconditions = ("uid", "resourceVersion") if has_version and not is_forced else ("uid",)
         try:
-            written = await patch_pod_status(self._api, shown, status, unchanged)
+            written = await patch_pod_status(self._api, api_pod, status, preconditions)
         except (NotFound, Conflict):
             return {**pod, "status": status}
-        return written if shown is pod else {**pod, "status": written["status"]}
+        return written if api_pod is pod else {**pod, "status": written["status"]}
 
-    async def is_unreadable(self, pod: Object) -> bool:
-        """Return whether the server has a pod that it cannot read, and so leaves out of lists."""
-        metadata = pod["metadata"]
+    async def fail_pod(self, pod: Pod, reason: str, message: str) -> Pod:
+        """Write the phase `Failed` and return the pod. Its worker then stops the containers."""
+        status: PodStatus = {
+            **pod.get("status", {}),
+            "phase": "Failed",
+            "reason": reason,
+            "message": message,
+        }
+        return await self.write_status(pod, status)
+
+    async def is_unreadable(self, pod: Pod) -> bool:
+        """Return whether the API server stores the pod but cannot decode it, so lists omit it."""
         try:
-            await self._api.call("GET", PODS.path(metadata["namespace"], metadata["name"]))
+            await self._api.get(PODS, *key_of(pod))
         except DecubeError as error:
             return isinstance(error, Internal)
         return False
 
-    async def delete(self, pod: Object) -> None:
-        """Remove a pod that has stopped from the API."""
+    async def delete_from_api(self, pod: Pod) -> None:
+        """Delete a pod from the API after its containers have stopped."""
         with suppress(NotFound, Conflict):
             await delete_terminated_pod(self._api, pod)
 
-    async def forget(self, pod: Object) -> None:
-        """Remove the logs of a pod, and what is known of it."""
-        self.probes.forget(pod["metadata"]["uid"])
-        self.waits.pop(pod["metadata"]["uid"], None)
-        self.images.forget(pod["metadata"]["uid"])
+    def clean_up(self, pod: Pod) -> None:
+        """Remove the logs and the in-memory state of a terminated pod."""
+        uid = uid_of(pod)
+        self.prober.remove_pod(uid)
+        self.waiting_reasons.pop(uid, None)
+        self.images.remove_pod(uid)
         if self._policies is not None:
-            self._policies.forget(pod["metadata"]["uid"])
-        shutil.rmtree(log_directory(pod, self.facts.logs), ignore_errors=True)
+            self._policies.forget(uid)
+        shutil.rmtree(log_directory(pod, self.config.log_root), ignore_errors=True)

@@ -1,4 +1,8 @@
-"""All pods of a node: those that the API wants here, static ones, and all that still run."""
+"""Starts and wakes the pod workers of a node, like the kubelet's `syncLoop`.
+
+Pods come from an informer and from static pod manifests. Polling the runtime, like the kubelet's
+PLEG, detects changed containers and orphaned pods.
+"""
 
 from __future__ import annotations
 
@@ -9,129 +13,131 @@ import structlog
 
 from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError, Unimplemented
-from decube.parts.orchestrator.agent.pods.static_pods import mirrored
+from decube.parts.orchestrator.agent.pods.static_pods import static_uid_of
 from decube.parts.orchestrator.agent.pods.worker import PodWorker
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.metadata import key_of
+from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.model.pods import is_record
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.types import ContainerInstance, Sandbox
-    from decube.parts.orchestrator.agent.pods.admission import Admission, Refusal
-    from decube.parts.orchestrator.agent.pods.context import Node
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.pods.admission import NodeAdmission, PodRejection
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
+    from decube.parts.orchestrator.model.api import Pod
 
-_LOOK_S: Final = 1.0
-_States = dict[str, set[tuple[str, object]]]
-"""The parts of each pod, and what they do."""
+_POLL_INTERVAL_S: Final = 1.0
+_StatesByPod = dict[str, set[tuple[str, object]]]
+"""The id and state of each sandbox and container, by pod uid."""
+
 _log = structlog.get_logger("decube.agent")
 
 
-class Pods:
-    """Has a worker for each pod."""
+class PodManager:
+    """Runs one `PodWorker` for each pod on this node."""
 
-    def __init__(self, api: KubernetesClient, node: Node, admission: Admission) -> None:
+    def __init__(self, api: KubernetesClient, node: NodeContext, admission: NodeAdmission) -> None:
         self._node = node
         self._admission = admission
-        node.changed = self._wake
-        self._followed = Informer(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
-        self._is_complete = False
-        """Whether all pods are known that the API wants here."""
-        self._has_released = False
+        node.wake_worker = self._wake
+        self._informer = Informer(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
+        self._has_synced = False
+        """Whether the informer has listed the pods. Until then, no pod counts as orphaned."""
+        self._has_removed_orphaned_volumes = False
         self._workers: dict[str, PodWorker] = {}
         self._tasks: asyncio.TaskGroup
 
     async def run(self) -> None:
-        """Run pods until cancelled. Containers continue. Raises `Unauthenticated`."""
+        """Run pods until cancelled, which leaves containers running. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as self._tasks:
-            self._keep_static()
-            self._tasks.create_task(self._watch_static(), name="agent-static-pods")
-            self._tasks.create_task(self._mirror(), name="agent-mirrors")
-            self._tasks.create_task(self._watch_runtime(), name="agent-runtime")
-            self._tasks.create_task(self._follow_ends(), name="agent-ends")
-            async for changes in self._followed.changes():
+            self._start_static_pods()
+            self._tasks.create_task(self._poll_manifests(), name="agent-static-pods")
+            self._tasks.create_task(self._sync_mirror_pods(), name="agent-mirrors")
+            self._tasks.create_task(self._poll_runtime(), name="agent-runtime")
+            self._tasks.create_task(self._watch_container_exits(), name="agent-exits")
+            async for changes in self._informer.changes():
                 for _, pod in changes:
                     if pod is not None and not is_record(pod):
-                        self._note(pod)
-                self._note_gone()
-                self._is_complete = True
+                        self._handle_update(pod)
+                self._handle_removals()
+                self._has_synced = True
 
-    def all(self) -> list[Object]:
-        """Return the pods that the API wants here."""
-        found = self._followed.objects.values()
-        return [pod for pod in found if not is_record(pod) and mirrored(pod) is None]
+    def bound_pods(self) -> list[Pod]:
+        """Return the pods that are bound to this node, without mirror pods."""
+        pods = self._informer.objects.values()
+        return [pod for pod in pods if not is_record(pod) and static_uid_of(pod) is None]
 
-    def _refusal_of(self, pod: Object) -> Refusal | None:
-        others = (worker.pod for worker in self._workers.values() if worker.has_room)
-        return self._admission.refusal_of(pod, others)
+    def _admit(self, pod: Pod) -> PodRejection | None:
+        active_pods = (worker.pod for worker in self._workers.values() if worker.holds_resources)
+        return self._admission.admit(pod, active_pods)
 
     def _wake(self, uid: str) -> None:
         if uid in self._workers:
             self._workers[uid].wake()
 
-    def _note(self, pod: Object) -> None:
-        wanted = self._node.static.behind(pod)
-        if wanted is None:
+    def _handle_update(self, api_pod: Pod) -> None:
+        pod = self._node.static_pods.from_api(api_pod)
+        if pod is None:
             return
-        uid = wanted["metadata"]["uid"]
-        if uid in self._workers:
-            self._workers[uid].note(wanted)
-        elif wanted is pod:
-            self._begin(uid, PodWorker(self._node, pod, self._refusal_of))
+        if worker := self._workers.get(uid_of(pod)):
+            worker.update(pod)
+        elif pod is api_pod:  # A mirror pod never starts a worker.
+            self._start_worker(pod)
 
-    def _note_gone(self) -> None:
-        """Tell the workers of pods that nobody wants any more."""
-        present = {pod["metadata"]["uid"] for pod in self._followed.objects.values()}
-        present |= self._node.static.pods.keys()
+    def _handle_removals(self) -> None:
+        """Notify the workers of pods that are neither in the API nor static."""
+        desired = {uid_of(pod) for pod in self._informer.objects.values()}
+        desired |= self._node.static_pods.pods.keys()
         for uid, worker in self._workers.items():
-            if uid not in present and not worker.is_gone:
-                worker.note(None)
+            if uid not in desired and not worker.is_gone:
+                worker.update(None)
 
-    def _begin(self, uid: str, worker: PodWorker) -> None:
-        async def work() -> None:
+    def _start_worker(self, pod: Pod, *, is_gone: bool = False) -> None:
+        uid, worker = uid_of(pod), PodWorker(self._node, pod, self._admit, is_gone=is_gone)
+
+        async def run_worker() -> None:
             try:
                 await worker.run()
             finally:
                 del self._workers[uid]
 
         self._workers[uid] = worker
-        self._tasks.create_task(work(), name="agent-pod")
+        self._tasks.create_task(run_worker(), name="agent-pod")
 
-    def _keep_static(self) -> None:
-        """Begin new static pods, each after the former one with its name has ended."""
-        static = self._node.static
-        static.read()
+    def _start_static_pods(self) -> None:
+        """Start new static pods, each once the previous pod with its name is removed."""
+        static_pods = self._node.static_pods
+        static_pods.reload()
         taken = {key_of(worker.pod) for worker in self._workers.values()}
-        for uid, pod in static.pods.items():
+        for uid, pod in static_pods.pods.items():
             if uid not in self._workers and key_of(pod) not in taken:
                 taken.add(key_of(pod))
-                self._begin(uid, PodWorker(self._node, pod, self._refusal_of))
+                self._start_worker(pod)
 
-    async def _watch_static(self) -> None:
-        """Notice changes of the directory."""
+    async def _poll_manifests(self) -> None:
+        """Start and terminate static pods as their manifests change."""
         while True:
-            await asyncio.sleep(_LOOK_S)
-            before = self._node.static.pods.keys()
-            self._keep_static()
-            for uid in before - self._node.static.pods.keys():
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            old_uids = self._node.static_pods.pods.keys()
+            self._start_static_pods()
+            for uid in old_uids - self._node.static_pods.pods.keys():
                 if uid in self._workers:
-                    self._workers[uid].note(None)
+                    self._workers[uid].update(None)
 
-    async def _mirror(self) -> None:
-        """Show static pods in the API, whenever that is reachable."""
+    async def _sync_mirror_pods(self) -> None:
+        """Keep a mirror pod for each static pod, whenever the API server is reachable."""
         while True:
-            await asyncio.sleep(_LOOK_S)
-            if not self._is_complete:
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            if not self._has_synced:
                 continue
             try:
-                await self._node.static.mirror(self._followed.objects)
+                await self._node.static_pods.sync_mirrors(self._informer.objects)
             except DecubeError as error:
-                _log.debug("static pods cannot be shown in the API", error=error.message)
+                _log.debug("cannot sync mirror pods", error=error.message)
 
-    async def _follow_ends(self) -> None:
-        """Notice at once when a container ends, if the runtime reports it."""
+    async def _watch_container_exits(self) -> None:
+        """Wake a worker as soon as a container exits, if the runtime streams container events."""
         while True:
             try:
                 async for uid in self._node.runtime.watch_exits():
@@ -139,57 +145,58 @@ class Pods:
             except Unimplemented:  # containerd 1.6
                 return
             except DecubeError as error:
-                _log.debug("the end of containers is not reported", error=error.message)
-            await asyncio.sleep(_LOOK_S)
+                _log.debug("cannot watch container events", error=error.message)
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
-    async def _watch_runtime(self) -> None:
-        """Notice what happens to containers, and pods that nobody wants any more."""
-        seen: _States = {}
+    async def _poll_runtime(self) -> None:
+        """Wake the workers of pods whose containers have changed, and remove orphaned pods."""
+        old_states: _StatesByPod = {}
         while True:
             try:
-                pods = await self._node.runtime.list_sandboxes({})
+                sandboxes = await self._node.runtime.list_sandboxes({})
                 containers = await self._node.runtime.list_containers()
             except DecubeError as error:
-                _log.warning("the container runtime does not answer", error=error.message)
-                await asyncio.sleep(_LOOK_S)
+                _log.warning("the container runtime does not respond", error=error.message)
+                await asyncio.sleep(_POLL_INTERVAL_S)
                 continue
-            found = _states(pods, containers)
-            for uid, state in found.items():
+            states = _states_by_pod(sandboxes, containers)
+            for uid, state in states.items():
                 if uid in self._workers:
-                    if seen.get(uid) != state:
+                    if old_states.get(uid) != state:
                         self._workers[uid].wake()
-                elif self._is_complete:
-                    pod = next(pod for pod in pods if pod.uid == uid)
-                    self._remove(uid, pod.namespace, pod.name)
-            self._release_volumes()
-            seen = found
-            await asyncio.sleep(_LOOK_S)
+                elif self._has_synced:
+                    orphan = next(sandbox for sandbox in sandboxes if sandbox.uid == uid)
+                    self._remove_orphan(uid, orphan.namespace, orphan.name)
+            self._remove_orphaned_volumes()
+            old_states = states
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
-    def _release_volumes(self) -> None:
-        """Remove, once, the volumes of pods that neither the API nor the runtime has any more."""
-        if self._has_released or not self._is_complete:
+    def _remove_orphaned_volumes(self) -> None:
+        """Remove, once after startup, the volumes of pods unknown to the API and the runtime."""
+        if self._has_removed_orphaned_volumes or not self._has_synced:
             return
-        self._has_released = True
-        wanted = self._workers.keys() | self._node.static.pods.keys()
-        for uid in self._node.volumes.pods() - wanted:
-            self._remove(uid)
+        self._has_removed_orphaned_volumes = True
+        desired = self._workers.keys() | self._node.static_pods.pods.keys()
+        for uid in self._node.volumes.pod_uids() - desired:
+            self._remove_orphan(uid)
 
-    def _remove(self, uid: str, namespace: str = "", name: str = "") -> None:
-        """Remove a pod that was deleted while no agent ran here."""
-        metadata = {"namespace": namespace, "name": name, "uid": uid}
-        spec = {"containers": [], "terminationGracePeriodSeconds": 0}
-        pod = {"metadata": metadata, "spec": spec}
-        self._begin(uid, PodWorker(self._node, pod, self._refusal_of, is_gone=True))
+    def _remove_orphan(self, uid: str, namespace: str = "", name: str = "") -> None:
+        """Remove a pod that was deleted while no agent was running."""
+        pod: Pod = {
+            "metadata": {"namespace": namespace, "name": name, "uid": uid},
+            "spec": {"containers": [], "terminationGracePeriodSeconds": 0},
+        }
+        self._start_worker(pod, is_gone=True)
 
 
-def _states(pods: list[Sandbox], containers: list[ContainerInstance]) -> _States:
-    """Return what the runtime has of each pod. Pods of other programs are left out."""
-    found: _States = {}
-    uids = {pod.id: pod.uid for pod in pods if POD_UID_LABEL in pod.labels}
-    for pod in pods:
-        if pod.id in uids:
-            found.setdefault(pod.uid, set()).add((pod.id, pod.is_ready))
-    for run in containers:
-        if run.sandbox_id in uids:
-            found[uids[run.sandbox_id]].add((run.id, run.state))
-    return found
+def _states_by_pod(sandboxes: list[Sandbox], containers: list[ContainerInstance]) -> _StatesByPod:
+    """Group sandbox and container states by pod uid, ignoring sandboxes of other programs."""
+    states: _StatesByPod = {}
+    pod_uids = {sandbox.id: sandbox.uid for sandbox in sandboxes if POD_UID_LABEL in sandbox.labels}
+    for sandbox in sandboxes:
+        if sandbox.id in pod_uids:
+            states.setdefault(sandbox.uid, set()).add((sandbox.id, sandbox.is_ready))
+    for instance in containers:
+        if instance.sandbox_id in pod_uids:
+            states[pod_uids[instance.sandbox_id]].add((instance.id, instance.state))
+    return states

@@ -1,116 +1,252 @@
-"""Pods of a directory, and their mirrors in the API.
+"""Static pods: read from manifest files, and shown in the API as mirror pods.
 
-They run whether or not the server answers. A mirror shows the pod to clients, and has its status.
-Deleting it changes nothing: the agent creates it again.
+They run even if the API server is unreachable. The uid of a static pod is a hash of its manifest,
+so a restarted agent finds its containers, and an edited file is a new pod. The mirror pod has its
+own uid and carries the status. If it is deleted, the agent creates it again.
 """
 
 from __future__ import annotations
 
+from codecs import BOM_UTF8
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from hashlib import sha256
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from decube.parts.orchestrator.agent.runtime.plan import ENDED
+import structlog
 
-from decube.kit.errors import AlreadyExists, Conflict, NotFound
+from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
+from decube.kit.text_files import decode
+from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.kinds import NODES, PODS
-from decube.parts.orchestrator.model.metadata import key_of
+from decube.parts.orchestrator.model.metadata import (
+    Object,
+    ObjectKey,
+    annotations_of,
+    is_terminating,
+    key_of,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
+from decube.parts.orchestrator.model.pods import is_terminal, referenced_objects
 from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-
-    from decube.parts.orchestrator.agent.pods.manifests import Manifests
+    from datetime import datetime
+    from pathlib import Path
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import ObjectMeta, OwnerReference, Pod
 
-MIRROR: Final = "kubernetes.io/config.mirror"
-"""The annotation of a mirror, with the id of the pod."""
+MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
+"""On a mirror pod: the uid of its static pod."""
+_UID_LENGTH: Final = 32
+
+_log = structlog.get_logger("decube.agent")
 
 
 class StaticPods:
-    """The static pods of a node by their ids, as `pods`."""
+    """The static pods of a node, by uid in `pods`, and their mirror pods."""
 
-    def __init__(self, api: KubernetesClient, manifests: Manifests, node: str) -> None:
-        self.pods: dict[str, Object] = {}
+    def __init__(self, api: KubernetesClient, manifests: ManifestDirectory, node: str) -> None:
+        self.pods: dict[str, Pod] = {}
         self._api = api
         self._manifests = manifests
         self._node = node
-        self._mirrors: dict[str, str] = {}
-        """The ids of mirrors by those of the pods."""
+        self._mirror_uids: dict[str, str] = {}
+        """The uid of the mirror pod, by the uid of its static pod."""
 
-    def read(self) -> None:
-        """Read the directory again."""
+    def reload(self) -> None:
+        """Read the manifest directory again."""
         self.pods = self._manifests.read()
-        self._mirrors = {uid: one for uid, one in self._mirrors.items() if uid in self.pods}
+        self._mirror_uids = {
+            uid: mirror_uid for uid, mirror_uid in self._mirror_uids.items() if uid in self.pods
+        }
 
-    def behind(self, pod: Object) -> Object | None:
-        """Return what runs here for a pod of the API: for a mirror, its pod with its status.
+    def from_api(self, pod: Pod) -> Pod | None:
+        """Translate a mirror pod to its static pod with the mirror's status; None for an orphan.
 
-        None is a mirror of a pod that is gone.
+        Any other pod is returned as it is.
         """
-        if (uid := mirrored(pod)) is None:
+        if (uid := static_uid_of(pod)) is None:
             return pod
-        found = self.pods.get(uid)
-        if found is None or key_of(found) != key_of(pod):
+        static_pod = self.pods.get(uid)
+        if static_pod is None or key_of(static_pod) != key_of(pod):
             return None
-        self._mirrors[uid] = pod["metadata"]["uid"]
-        status = dict(pod.get("status", {}))
-        if status.get("phase") in ENDED:
-            del status["phase"]  # Only its containers decide.
-        return {**found, "status": {**found["status"], **status}}
+        self._mirror_uids[uid] = uid_of(pod)
+        status = pod.get("status", {}).copy()
+        if is_terminal(pod):
+            del status["phase"]  # Only its containers can make a static pod terminal.
+        return {**static_pod, "status": {**static_pod["status"], **status}}
 
-    def in_api(self, pod: Object) -> Object | None:
-        """Return a pod as the API knows it, None if it has no mirror yet."""
-        uid = pod["metadata"]["uid"]
+    def to_api(self, pod: Pod) -> Pod | None:
+        """Give a static pod the uid of its mirror pod; None if it has no mirror yet.
+
+        Any other pod is returned as it is.
+        """
+        uid = uid_of(pod)
         if uid not in self.pods:
             return pod
-        if uid not in self._mirrors:
+        if uid not in self._mirror_uids:
             return None
-        return {**pod, "metadata": {**pod["metadata"], "uid": self._mirrors[uid]}}
+        return {**pod, "metadata": {**pod["metadata"], "uid": self._mirror_uids[uid]}}
 
-    def uid_here(self, uid: str) -> str:
-        """Return the id that the container runtime has for a pod of the API."""
-        return next((own for own, mirror in self._mirrors.items() if mirror == uid), uid)
+    def translate_uid(self, uid: str) -> str:
+        """Return the static pod's uid for a mirror pod's uid, like `TranslatePodUID`."""
+        return next((static for static, mirror in self._mirror_uids.items() if mirror == uid), uid)
 
-    async def mirror(self, present: Mapping[tuple[str, str], Object]) -> None:
-        """Create missing mirrors, and delete others. Raises `DecubeError`."""
-        for pod in list(present.values()):
-            uid = mirrored(pod)
+    async def sync_mirrors(self, api_pods: Mapping[ObjectKey, Pod]) -> None:
+        """Delete orphaned mirror pods and create missing ones. Raises `DecubeError`."""
+        for pod in list(api_pods.values()):
+            uid = static_uid_of(pod)
             if uid is None:
                 continue
-            found = self.pods.get(uid)
-            is_right = found is not None and key_of(found) == key_of(pod)
-            if not is_right or pod["metadata"].get("deletionTimestamp"):
+            static_pod = self.pods.get(uid)
+            if static_pod is None or key_of(static_pod) != key_of(pod) or is_terminating(pod):
                 with suppress(NotFound, Conflict):
                     await delete_terminated_pod(self._api, pod)
-        for uid, pod in list(self.pods.items()):
-            if key_of(pod) not in present:
+        for pod in list(self.pods.values()):
+            if key_of(pod) not in api_pods:
                 with suppress(AlreadyExists):
-                    await self._create(uid, pod)
+                    await self._create_mirror(pod)
 
-    async def _create(self, uid: str, pod: Object) -> None:
-        node = await self._api.call("GET", NODES.path(name=self._node))
-        owner = {
+    async def _create_mirror(self, pod: Pod) -> None:
+        node = await self._api.get(NODES, "", self._node)
+        owner: OwnerReference = {
             "apiVersion": "v1",
             "kind": "Node",
             "name": self._node,
-            "uid": node["metadata"]["uid"],
+            "uid": uid_of(node),
             "controller": True,
         }
-        metadata = pod["metadata"]
-        about = {
-            "name": metadata["name"],
-            "namespace": metadata["namespace"],
-            "labels": metadata.get("labels", {}),
-            "annotations": {**metadata["annotations"], MIRROR: uid},
+        metadata: ObjectMeta = {
+            "name": name_of(pod),
+            "namespace": namespace_of(pod),
+            "labels": labels_of(pod),
+            "annotations": {**annotations_of(pod), MIRROR_ANNOTATION: uid_of(pod)},
             "ownerReferences": [owner],
         }
-        item = {"apiVersion": "v1", "kind": "Pod", "metadata": about, "spec": pod["spec"]}
-        await self._api.call("POST", PODS.path(metadata["namespace"]), item)
+        mirror: Pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod["spec"]}
+        await self._api.create(PODS, namespace_of(pod), mirror)
 
 
-def mirrored(pod: Object) -> str | None:
-    """Return the id of the static pod that a pod of the API shows, None if it is not a mirror."""
-    found: str | None = pod["metadata"].get("annotations", {}).get(MIRROR)
-    return found
+def static_uid_of(pod: Pod) -> str | None:
+    """Return the uid of a mirror pod's static pod, None if the pod is not a mirror pod."""
+    return annotations_of(pod).get(MIRROR_ANNOTATION)
+
+
+class _ManifestFile(NamedTuple):
+    """The last valid pod of a file. `version` is the file's mtime and size at the last read."""
+
+    version: tuple[int, int]
+    pod: Pod | None
+
+
+class ManifestDirectory:
+    """The directory of static pod manifests. A file that becomes invalid keeps its last pod."""
+
+    def __init__(self, directory: Path, node: str, clock: Clock) -> None:
+        self._directory = directory
+        self._node = node
+        self._clock = clock
+        self._files: dict[str, _ManifestFile] = {}
+
+    def read(self) -> dict[str, Pod]:
+        """Return the pods by uid. Only changed files are parsed."""
+        try:
+            self._files = {path.name: self._read_file(path) for path in self._paths()}
+        except OSError as error:
+            _log.warning("the static pods cannot be read", error=str(error))
+        return {uid_of(file.pod): file.pod for file in self._files.values() if file.pod is not None}
+
+    def _paths(self) -> list[Path]:
+        """Return the manifests, without the hidden files of editors. Raises `OSError`."""
+        if not self._directory.exists():
+            return []
+        visible = (path for path in self._directory.iterdir() if not path.name.startswith("."))
+        return sorted(path for path in visible if path.is_file())
+
+    def _read_file(self, path: Path) -> _ManifestFile:
+        """Parse a manifest unless it is unchanged. Raises `OSError`."""
+        stat, old = path.stat(), self._files.get(path.name, _ManifestFile((0, 0), None))
+        version = (stat.st_mtime_ns, stat.st_size)
+        if version == old.version:
+            return old
+        try:
+            pod = _parse_manifest(_read_normalized(path), self._node, self._clock.now())
+        except (OSError, ValueError, Invalid) as error:
+            _log.warning("a static pod cannot be used", file=str(path), error=str(error))
+            return old if isinstance(error, OSError) else old._replace(version=version)
+        return _ManifestFile(version, pod)
+
+
+def _read_normalized(path: Path) -> str:
+    """Return a manifest with Unix line endings. Its hash is the uid, so this must never change."""
+    data = path.read_bytes()
+    bom = "\ufeff" if data.startswith(BOM_UTF8) else ""
+    return bom + decode(data).replace("\r\n", "\n").replace("\r", "\n")
+
+
+# The YAML parsers and validation are imported on first use: they need memory, and few nodes have
+# static pods.
+
+
+def _parse_manifest(content: str, node: str, now: datetime) -> Pod:
+    """Return the defaulted and validated static pod in a manifest. Raises `Invalid`."""
+    from decube.kit.yaml_documents import YamlError, parse_document  # noqa: PLC0415
+    from decube.parts.orchestrator.model.errors import StatusError  # noqa: PLC0415
+
+    uid = sha256(f"{node}\n{content}".encode()).hexdigest()[:_UID_LENGTH]
+    content = content.removeprefix("\ufeff")
+    try:
+        return _static_pod(_single_object(content), uid, node, now)
+    except (YamlError, StatusError, Invalid) as error:
+        # An earlier release parsed manifests like configuration files: no-break spaces indent, and
+        # `y` is a string. An upgrade must not stop their pods.
+        with suppress(YamlError, StatusError, Invalid):
+            if isinstance(manifest := parse_document(content), dict):
+                return _static_pod(manifest, uid, node, now)
+        raise Invalid(str(error)) from error
+
+
+def _single_object(content: str) -> Object:
+    """Return the only object in a manifest, parsed as kubectl does. Raises `YamlError`."""
+    from decube.kit.manifest_yaml import KUBECTL, list_items  # noqa: PLC0415
+    from decube.kit.yaml_documents import parse_documents  # noqa: PLC0415
+
+    documents = parse_documents(content, KUBECTL, repeated=[])
+    if len(documents) == 1 and isinstance(documents[0], dict):
+        documents = list_items(documents[0]) or documents
+    if len(documents) > 1:
+        raise Invalid("it has several documents: write one file for each pod")
+    if not documents or not isinstance(documents[0], dict):
+        raise Invalid("it has no object")
+    return documents[0]
+
+
+def _static_pod(manifest: Object, uid: str, node: str, now: datetime) -> Pod:
+    """Bind a pod to this node, like `config.applyDefaults`. Raises `StatusError` and `Invalid`."""
+    from decube.parts.orchestrator.validation.metadata import init_metadata  # noqa: PLC0415
+    from decube.parts.orchestrator.validation.pods import complete_static_pod, decode_static_pod  # noqa: PLC0415
+
+    pod = decode_static_pod(manifest)
+    metadata, spec = pod["metadata"], pod["spec"]
+    init_metadata(cast("Object", metadata), uid, rfc3339(now))
+    metadata["name"] = f"{metadata.get('name', '')}-{node}"
+    metadata.setdefault("namespace", "default")
+    source = {"kubernetes.io/config.source": "file", "kubernetes.io/config.hash": uid}
+    metadata["annotations"] = {**annotations_of(pod), **source}
+    spec["nodeName"] = node
+    # No taint evicts a static pod.
+    spec["tolerations"] = [
+        *spec.get("tolerations", ()),
+        {"operator": "Exists", "effect": "NoExecute"},
+    ]
+    complete_static_pod(pod)
+    if references := referenced_objects(pod):
+        resource, _, name = min(references)
+        raise Invalid(f"a static pod runs without the API, so it cannot refer to {resource}/{name}")
+    return pod

@@ -1,258 +1,275 @@
-"""Does the steps of a plan: starts pods and containers, and stops those that are broken."""
+"""Executes a pod's planned actions through the CRI, and terminates deleted pods.
+
+`PodSyncer` corresponds to `kuberuntime`'s `SyncPod`, and `terminate_pod` to the kubelet's
+`SyncTerminatingPod` and `SyncTerminatedPod`.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from datetime import datetime
 from typing import TYPE_CHECKING, Final, Protocol
 
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.orchestrator.agent.references import NotConfigured
+from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
-    Materials,
-    container_of,
-    log_directory,
-    pod_of,
-    refuse_root,
-    refuse_unsupported,
+    ContainerInputs,
+    container_config,
+    needs_image_user,
+    sandbox_config,
+    verify_run_as_non_root,
+    verify_supported,
 )
-from decube.parts.orchestrator.agent.runtime.environment import links, variables
-from decube.parts.orchestrator.agent.runtime.plan import ENDED, Start, StartPod, Stop
-from decube.parts.orchestrator.agent.runtime.state import stop_order
+from decube.parts.orchestrator.agent.runtime.environment import (
+    container_variables,
+    service_variables,
+)
+from decube.parts.orchestrator.agent.runtime.logs import log_directory
+from decube.parts.orchestrator.agent.runtime.plan import (
+    PodAction,
+    StartContainer,
+    StartSandbox,
+    StopContainer,
+)
+from decube.parts.orchestrator.agent.runtime.state import (
+    ContainerStartError,
+    PodRuntimeState,
+    WaitingReason,
+    stop_order,
+)
+from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance, Sandbox, SandboxConfig
-    from decube.parts.orchestrator.agent.pods.context import Node
-    from decube.parts.orchestrator.agent.runtime.plan import Step
-    from decube.parts.orchestrator.agent.runtime.state import Runs
-    from decube.parts.orchestrator.agent.runtime.status import Reason
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
+    from decube.parts.orchestrator.model.api import Container, Pod
 
-_RETRY_S = 2.0
-_AFTER_HOOK_S: Final = 2.0
-"""A container gets this time to stop even if its hook has used up the grace period."""
+_RETRY_AFTER_S: Final = 2.0
+_GRACE_AFTER_HOOK_S_MIN: Final = 2.0
+"""A container gets this long to exit even if its `preStop` hook has used up the grace period."""
 
 
-class Blocked(Exception):
-    """A container cannot start now. It is tried again later."""
+class PodSyncer:
+    """Executes the actions for one pod, and clears `waiting_reasons` of containers that start."""
 
-    def __init__(self, container: str, reason: Reason, retry_s: float) -> None:
-        super().__init__(*reason)
-        self.container = container
-        self.reason = reason
-        self.retry_s = retry_s
-
-
-class Starter:
-    """Does steps for one pod. `waits` has why its containers do not start."""
-
-    def __init__(self, node: Node, waits: dict[str, Reason]) -> None:
+    def __init__(self, node: NodeContext, waiting_reasons: dict[str, WaitingReason]) -> None:
         self._node = node
-        self._waits = waits
-        self._handler: str | None = None
+        self._waiting_reasons = waiting_reasons
+        self._runtime_handler: str | None = None
         self._variables: dict[str, dict[str, str]] = {}
-        """The last ones of each container, with which it restarts while the server is away."""
+        """The last environment of each container, for restarts while the API server is down."""
 
-    async def do(self, pod: Object, step: Step, runs: Runs, addresses: list[str]) -> None:
-        """Do a step of a plan for these runs. Raises `Blocked`, or `DecubeError` of the runtime."""
+    async def execute(
+        self, pod: Pod, action: PodAction, state: PodRuntimeState, pod_ips: list[str]
+    ) -> None:
+        """Execute an action. Raises `ContainerStartError`, or the runtime's `DecubeError`."""
         node = self._node
-        if isinstance(step, Start):
-            if runs.pod is not None:
-                await self._start(node.with_addresses(pod, addresses), step, runs, runs.pod)
-        elif isinstance(step, StartPod):
-            await self._start_pod(pod, step.attempt, runs)
-        elif isinstance(step, Stop):
-            text = f"Stopping container {step.run.name}: it {step.reason}"
-            node.events.record(pod, "Killing", text, container=step.run.name)
-            await stop_container(node, pod, step.run, step.grace_s or whole_grace_s(pod))
+        if isinstance(action, StartContainer):
+            if (sandbox := state.ready_sandbox) is not None:
+                await self._start_container(node.with_ips(pod, pod_ips), action, state, sandbox)
+        elif isinstance(action, StartSandbox):
+            await self._start_sandbox(pod, action.attempt, state)
+        elif isinstance(action, StopContainer):
+            name = action.instance.name
+            message = f"Stopping container {name}: it {action.reason}"
+            node.events.record(pod, "Killing", message, container=name)
+            grace_s = action.grace_s or termination_grace_s(pod)
+            await _stop_container(node, pod, action.instance, grace_s)
         else:
-            # Others can then have the volumes of a pod that has ended.
-            await node.volumes.csi.unmount(pod["metadata"]["uid"])
-            await node.runtime.stop_sandbox(step.sandbox_id)
+            # Unmount now, so that other pods can use the volumes of a finished pod.
+            await node.volumes.csi.unmount(uid_of(pod))
+            await node.runtime.stop_sandbox(action.sandbox_id)
 
-    async def _start_pod(self, pod: Object, attempt: int, runs: Runs) -> None:
-        """Start the pod itself, after its former attempts have given their addresses back."""
-        node, used = self._node, {run.sandbox_id for run in runs.containers}
-        for old in runs.pods:
-            await (node.runtime.stop_sandbox if old.id in used else node.runtime.remove_sandbox)(
-                old.id
-            )
-        await self._prepare(pod)
+    async def _start_sandbox(self, pod: Pod, attempt: int, state: PodRuntimeState) -> None:
+        """Release the IPs of old sandboxes, set up the volumes, and start a new sandbox."""
+        node = self._node
+        with_containers = {instance.sandbox_id for instance in state.containers}
+        for old in state.sandboxes:
+            if old.id in with_containers:
+                await node.runtime.stop_sandbox(old.id)
+            else:
+                await node.runtime.remove_sandbox(old.id)
+        await self._set_up_volumes(pod)
         try:
-            wanted = await self._pod_of(pod, attempt)
-            wanted.log_directory.mkdir(parents=True, exist_ok=True)
-            await node.runtime.run_sandbox(wanted)
+            config = await self._sandbox_config(pod, attempt)
+            config.log_directory.mkdir(parents=True, exist_ok=True)
+            await node.runtime.run_sandbox(config)
         except DecubeError as error:
-            text = f"Failed to create pod sandbox: {error.message}"
-            node.events.record(pod, "FailedCreatePodSandBox", text, is_warning=True)
+            message = f"Failed to create pod sandbox: {error.message}"
+            node.events.record(pod, "FailedCreatePodSandBox", message, is_warning=True)
             raise
 
-    async def _pod_of(self, pod: Object, attempt: int) -> SandboxConfig:
-        if self._handler is None:
-            self._handler = await self._node.references.handler_of(pod)
-        return pod_of(pod, attempt, self._node.facts, self._handler)
+    async def _sandbox_config(self, pod: Pod, attempt: int) -> SandboxConfig:
+        if self._runtime_handler is None:
+            self._runtime_handler = await self._node.references.runtime_handler(pod)
+        return sandbox_config(pod, attempt, self._node.config, self._runtime_handler)
 
-    async def _prepare(self, pod: Object) -> None:
-        """Create the volumes of a pod. Raises `Blocked`."""
+    async def _set_up_volumes(self, pod: Pod) -> None:
+        """Set up the volumes of a pod. Raises `ContainerStartError` for its first container."""
         name = pod["spec"]["containers"][0]["name"]
         try:
-            await self._node.volumes.prepare(pod)
+            await self._node.volumes.set_up(pod)
         except DecubeError as error:
-            text = f"MountVolume.SetUp failed: {error.message}"
-            self._node.events.record(pod, "FailedMount", text, is_warning=True)
-            raise Blocked(name, ("ContainerCreating", error.message), _RETRY_S) from error
-        self._waits.pop(name, None)
+            message = f"MountVolume.SetUp failed: {error.message}"
+            self._node.events.record(pod, "FailedMount", message, is_warning=True)
+            raise ContainerStartError(
+                name, "ContainerCreating", error.message, _RETRY_AFTER_S
+            ) from error
+        self._waiting_reasons.pop(name, None)
 
-    async def _start(self, pod: Object, step: Start, runs: Runs, running: Sandbox) -> None:
-        """Start a container with its image, variables and files."""
-        node, container, name = self._node, step.container, step.container["name"]
-        await asyncio.gather(node.images.ensure(pod, container), node.protect(pod))
-        wanted_pod = await self._pod_of(pod, running.attempt)
+    async def _start_container(
+        self, pod: Pod, action: StartContainer, state: PodRuntimeState, sandbox: Sandbox
+    ) -> None:
+        """Pull the image, then create and start a container, and run its `postStart` hook."""
+        node, container, name = self._node, action.container, action.container["name"]
+        await asyncio.gather(node.images.ensure(pod, container), node.apply_network_policies(pod))
+        parent = await self._sandbox_config(pod, sandbox.attempt)
         try:
-            materials = await self._materials(pod, container, runs)
-        except NotConfigured as error:
-            reason = ("CreateContainerConfigError", error.message)
-            node.events.record(pod, "Failed", f"Error: {error.message}", container=name)
-            raise Blocked(name, reason, _RETRY_S) from error
-        wanted = container_of(pod, container, step.after, materials, node.facts.memory_bytes)
-        (wanted_pod.log_directory / name).mkdir(parents=True, exist_ok=True)
+            inputs = await self._container_inputs(pod, action, state)
+        except PodConfigError as error:
+            raise self._start_failed(pod, name, "CreateContainerConfigError", error) from error
+        config = container_config(pod, container, action.previous, inputs, node.config.memory_bytes)
+        (parent.log_directory / name).mkdir(parents=True, exist_ok=True)
         try:
-            started = await node.runtime.create_container(running.id, wanted_pod, wanted)
+            container_id = await node.runtime.create_container(sandbox.id, parent, config)
             node.events.record(pod, "Created", f"Container created: {name}", container=name)
-            await node.runtime.start_container(started)
+            await node.runtime.start_container(container_id)
         except DecubeError as error:
-            node.events.record(pod, "Failed", f"Error: {error.message}", container=name)
-            reason = ("RunContainerError", error.message)
-            raise Blocked(name, reason, _RETRY_S) from error
+            raise self._start_failed(pod, name, "RunContainerError", error) from error
         node.events.record(pod, "Started", f"Container started: {name}", container=name)
-        self._waits.pop(name, None)
-        if not await node.hooks.after_start(pod, container, started):
-            await node.runtime.stop_container(started, whole_grace_s(pod))
-        if step.after is not None:
-            await self._remove_old(pod, name, started)
+        self._waiting_reasons.pop(name, None)
+        if not await node.hooks.post_start(pod, container, container_id):
+            await node.runtime.stop_container(container_id, termination_grace_s(pod))
+        if action.previous is not None:
+            await self._remove_old_instances(pod, name, container_id)
 
-    async def _materials(self, pod: Object, container: Object, runs: Runs) -> Materials:
-        """Collect what a container needs. Raises `NotConfigured`, and other `DecubeError`s."""
-        node, name = self._node, container["name"]
-        refuse_unsupported(pod, container)
+    def _start_failed(
+        self, pod: Pod, name: str, reason: str, error: DecubeError
+    ) -> ContainerStartError:
+        """Record a `Failed` event for a container, and return the error to raise."""
+        self._node.events.record(pod, "Failed", f"Error: {error.message}", container=name)
+        return ContainerStartError(name, reason, error.message, _RETRY_AFTER_S)
+
+    async def _container_inputs(
+        self, pod: Pod, action: StartContainer, state: PodRuntimeState
+    ) -> ContainerInputs:
+        """Resolve a container's environment and mounts. Raises `PodConfigError`, `DecubeError`."""
+        node, container, name = self._node, action.container, action.container["name"]
+        verify_supported(pod, container)
         image_user = await self._image_user(pod, container)
-        refuse_root(pod, container, image_user)
-        linked = links(pod, node.references)
+        verify_run_as_non_root(pod, container, image_user)
+        service_links = service_variables(pod, node.references)
         try:
-            self._variables[name] = await variables(pod, container, node.references, linked)
+            self._variables[name] = await container_variables(
+                pod, container, node.references, service_links
+            )
         except Unavailable:
             if name not in self._variables:
                 raise
-        environment = linked | self._variables[name]
-        mounts = await node.volumes.mounts(pod, container, environment)
-        return Materials(environment, mounts, _observed(container, runs), image_user)
+        environment = service_links | self._variables[name]
+        mounts = await node.volumes.container_mounts(pod, container, environment)
+        target_id = _target_container_id(action.target_container_name, state)
+        return ContainerInputs(environment, mounts, target_id, image_user)
 
-    async def _image_user(self, pod: Object, container: Object) -> str:
-        """Return the user of a container's image, if a setting depends on it."""
-        settings = {
-            **pod["spec"].get("securityContext", {}),
-            **container.get("securityContext", {}),
-        }
-        if "runAsUser" in settings or settings.keys().isdisjoint(("runAsNonRoot", "runAsGroup")):
+    async def _image_user(self, pod: Pod, container: Container) -> str:
+        """Return the user of a container's image, or "" if its security context needs none."""
+        if not needs_image_user(pod, container):
             return ""
         image = await self._node.runtime.images.find(container["image"])
         return "" if image is None else image.user
 
-    async def _remove_old(self, pod: Object, name: str, started: str) -> None:
-        """Keep only the last run before the new one, for its log and its exit code."""
-        runs = await self._node.runs_of(pod["metadata"]["uid"])
+    async def _remove_old_instances(self, pod: Pod, name: str, current_id: str) -> None:
+        """Remove a container's old instances and logs, except the previous one for `lastState`."""
+        state = await self._node.runtime_state(uid_of(pod))
         old = sorted(
-            (run for run in runs.containers if run.name == name and run.id != started),
-            key=lambda run: run.attempt,
+            (
+                instance
+                for instance in state.containers
+                if instance.name == name and instance.id != current_id
+            ),
+            key=lambda instance: instance.attempt,
         )
-        logs = log_directory(pod, self._node.facts.logs) / name
-        for run in old[:-1]:
-            await self._node.runtime.remove_container(run.id)
-            for file in logs.glob(f"{run.attempt}.log*"):
+        logs = log_directory(pod, self._node.config.log_root) / name
+        for instance in old[:-1]:
+            await self._node.runtime.remove_container(instance.id)
+            for file in logs.glob(f"{instance.attempt}.log*"):
                 file.unlink(missing_ok=True)
 
 
-def _observed(container: Object, runs: Runs) -> str:
-    """Return the id of the container whose processes an ephemeral one sees, "" if it sees none.
-
-    Raises `NotConfigured` while that does not run.
-    """
-    if not (name := container.get("targetContainerName")):
+def _target_container_id(name: str, state: PodRuntimeState) -> str:
+    """Resolve a `targetContainerName`, if any. Raises `PodConfigError` unless the target runs."""
+    if not name:
         return ""
-    run = runs.latest(name)
-    if run is None or run.state != "running":
-        raise NotConfigured(f"the target container {name} does not run")
-    return run.id
+    instance = state.latest(name)
+    if instance is None or instance.state != "running":
+        raise PodConfigError(f"the target container {name} does not run")
+    return instance.id
 
 
-class Report(Protocol):
+class StatusReporter(Protocol):
     """Writes the status of a pod."""
 
-    async def __call__(self, runs: Runs, *, is_last: bool = False) -> None:
-        """Write it; the last one has the final phase."""
+    async def __call__(self, state: PodRuntimeState, *, is_final: bool = False) -> None:
+        """Write the status. With `is_final`, it gets a terminal phase."""
 
 
-async def end(node: Node, pod: Object, runs: Runs, report: Report | None) -> None:
-    """Stop a pod within its grace period, and remove it everywhere.
+async def terminate_pod(
+    node: NodeContext, pod: Pod, state: PodRuntimeState, report: StatusReporter | None
+) -> None:
+    """Stop a pod within its grace period, and remove its volumes, sandboxes, logs and API object.
 
-    Sidecars stop after the other containers, the last one first. Without `report`, the API has the
-    pod no more.
+    Sidecars stop after the other containers, in reverse order. `report` is None if the pod is
+    already gone from the API.
     """
     loop = asyncio.get_running_loop()
-    ends_s = loop.time() + grace_s(pod)
+    deadline_s = loop.time() + deletion_grace_s(pod)
 
-    async def stop(run: ContainerInstance) -> None:
-        node.events.record(pod, "Killing", f"Stopping container {run.name}", container=run.name)
-        await stop_container(node, pod, run, ends_s - loop.time())
+    async def stop(instance: ContainerInstance) -> None:
+        name = instance.name
+        node.events.record(pod, "Killing", f"Stopping container {name}", container=name)
+        await _stop_container(node, pod, instance, deadline_s - loop.time())
 
-    together, sidecars = stop_order(pod, runs)
-    await asyncio.gather(*map(stop, together))
-    for run in sidecars:
-        await stop(run)
-    for one in runs.pods:
-        await node.runtime.stop_sandbox(one.id)
+    containers, sidecars = stop_order(pod, state)
+    await asyncio.gather(*map(stop, containers))
+    for sidecar in sidecars:
+        await stop(sidecar)
+    for sandbox in state.sandboxes:
+        await node.runtime.stop_sandbox(sandbox.id)
     if report is not None:
-        runs = await node.runs_of(pod["metadata"]["uid"])
-        await report(runs)
-    # Before the rest, so that the pod keeps its status while a driver fails.
-    await node.volumes.release(pod)
+        state = await node.runtime_state(uid_of(pod))
+        await report(state)
+    # Before the sandboxes are removed, so that the pod keeps its status while a CSI driver fails.
+    await node.volumes.tear_down(pod)
     if report is not None:
-        await report(runs, is_last=True)
-    for one in runs.pods:
-        await node.runtime.remove_sandbox(one.id)
-    await node.forget(pod)
+        await report(state, is_final=True)
+    for sandbox in state.sandboxes:
+        await node.runtime.remove_sandbox(sandbox.id)
+    node.clean_up(pod)
     if report is not None:
-        await node.delete(pod)
+        await node.delete_from_api(pod)
 
 
-async def stop_container(node: Node, pod: Object, run: ContainerInstance, left_s: float) -> None:
-    """Run the hook `preStop` of a container, and stop it within the rest of its time."""
+async def _stop_container(
+    node: NodeContext, pod: Pod, instance: ContainerInstance, grace_s: float
+) -> None:
+    """Run a container's `preStop` hook, and stop it within the rest of the grace period."""
     loop, spec = asyncio.get_running_loop(), pod["spec"]
-    ends_s, least_s = loop.time() + left_s, 0.0
+    deadline_s, grace_s_min = loop.time() + grace_s, 0.0
     for container in (*spec["containers"], *spec.get("initContainers", ())):
         has_hook = bool(container.get("lifecycle", {}).get("preStop"))
-        if container["name"] == run.name and has_hook and left_s > 0:
-            await node.hooks.before_stop(pod, container, run, left_s)
-            least_s = _AFTER_HOOK_S
-    await node.runtime.stop_container(run.id, max(least_s, ends_s - loop.time()))
+        if container["name"] == instance.name and has_hook and grace_s > 0:
+            await node.hooks.pre_stop(pod, container, instance.id, grace_s)
+            grace_s_min = _GRACE_AFTER_HOOK_S_MIN
+    await node.runtime.stop_container(instance.id, max(grace_s_min, deadline_s - loop.time()))
 
 
-def active_s_left(pod: Object, now: datetime) -> float | None:
-    """Return how long a pod may still be active, None without a limit."""
-    status, limit_s = pod.get("status", {}), pod["spec"].get("activeDeadlineSeconds")
-    if limit_s is None or "startTime" not in status or status.get("phase") in ENDED:
-        return None
-    return float(limit_s) - (now - datetime.fromisoformat(status["startTime"])).total_seconds()
+def deletion_grace_s(pod: Pod) -> float:
+    """Return the grace period of a deleted pod.
 
-
-def grace_s(pod: Object) -> float:
-    """Return how long the containers of a deleted pod may take to stop.
-
-    `deletionTimestamp` has the same as a time, but of the server's clock, which can differ.
+    `deletionTimestamp` is not used: it comes from the API server's clock, which may be skewed.
     """
-    return float(pod["metadata"].get("deletionGracePeriodSeconds", whole_grace_s(pod)))
+    return float(pod["metadata"].get("deletionGracePeriodSeconds", termination_grace_s(pod)))
 
 
-def whole_grace_s(pod: Object) -> float:
-    """Return how long the containers of a pod may take to stop."""
+def termination_grace_s(pod: Pod) -> float:
+    """Return the pod's `terminationGracePeriodSeconds`."""
     return float(pod["spec"].get("terminationGracePeriodSeconds", 30))

@@ -1,241 +1,251 @@
-"""Keeps one pod as the API wants it, from its first container to its removal.
+"""The pod worker: one task that syncs a pod from its admission to its removal.
 
-A step that takes long, such as fetching an image, ends when the pod is deleted.
+Each sync reads the runtime state, plans, executes the actions and writes the status. Deleting the
+pod cancels a sync in progress, such as a long image pull.
 """
 
 from __future__ import annotations
 
 import asyncio
+from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 import structlog
-from decube.parts.orchestrator.agent.pods.sync import Blocked, Starter, active_s_left, end, grace_s
-from decube.parts.orchestrator.agent.runtime.plan import ENDED, is_lost, plan
-from decube.parts.orchestrator.agent.runtime.status import Seen, crash_loop, status_of
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.cancellation import is_being_cancelled
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.model.pods import is_scheduled
+from decube.parts.orchestrator.agent.pods.sync import PodSyncer, deletion_grace_s, terminate_pod
+from decube.parts.orchestrator.agent.runtime.plan import PodAction, is_lost, plan_sync
+from decube.parts.orchestrator.agent.runtime.state import (
+    ContainerStartError,
+    PodRuntimeState,
+    WaitingReason,
+)
+from decube.parts.orchestrator.agent.runtime.status import (
+    StatusInputs,
+    crash_loop_reason,
+    generate_pod_status,
+)
+from decube.parts.orchestrator.model.metadata import is_terminating, key_of, uid_of
+from decube.parts.orchestrator.model.pods import is_scheduled, is_terminal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.parts.orchestrator.agent.pods.admission import Refusal
-    from decube.parts.orchestrator.agent.pods.context import Node
-    from decube.parts.orchestrator.agent.runtime.plan import Step
-    from decube.parts.orchestrator.agent.runtime.state import Runs
+    from decube.parts.orchestrator.agent.pods.admission import PodRejection
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
+    from decube.parts.orchestrator.model.api import Pod
 
-    from decube.parts.orchestrator.model.metadata import Object
+_ERROR_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
+_REMOVED: Final = -1.0
+"""The result of a sync, in place of a requeue delay, once the pod is completely removed."""
+_UNREADABLE_REQUEUE_S: Final = 5.0
+_DEADLINE_MESSAGE: Final = "Pod was active on the node longer than the specified deadline"
+_LOST: Final = WaitingReason(
+    "ContainerStatusUnknown",
+    "The pod has run before, and its result is unknown: the node does not have it",
+)
 
-_RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=30.0)
-_OVER: Final = -1.0
-"""The time to look again at a pod of which nothing is left."""
-_UNREADABLE_S: Final = 5.0
-_DEADLINE: Final = {
-    "reason": "DeadlineExceeded",
-    "message": "Pod was active on the node longer than the specified deadline",
-}
-_LOST: Final = {
-    "reason": "ContainerStatusUnknown",
-    "message": "The pod has run before, and its result is unknown: the node does not have it",
-}
 _log = structlog.get_logger("decube.agent")
 
 
 class PodWorker:
-    """The task of one pod. `pod` is its latest version; `is_gone` that the API has it no more."""
+    """Syncs one pod. `pod` is its latest version; `is_gone` means that the API no longer has it."""
 
     def __init__(
         self,
-        node: Node,
-        pod: Object,
-        refusal_of: Callable[[Object], Refusal | None],
+        node: NodeContext,
+        pod: Pod,
+        admit: Callable[[Pod], PodRejection | None],
         *,
         is_gone: bool = False,
     ) -> None:
         self.pod = pod
         self.is_gone = is_gone
         self._node = node
-        self._changed = asyncio.Event()
-        self._work: asyncio.Task[float | None] | None = None
-        self._waits = node.waits.setdefault(pod["metadata"]["uid"], {})
-        self._starter = Starter(node, self._waits)
-        self._addresses: dict[str, list[str]] = {}
-        self._retries = Backoff(_RETRIES)
-        self._refusal_of = refusal_of
-        self._refusal: Refusal | None = None
-        self._is_static = pod["metadata"]["uid"] in node.static.pods
+        self._needs_sync = asyncio.Event()
+        self._sync_task: asyncio.Task[float | None] | None = None
+        self._waiting_reasons = node.waiting_reasons.setdefault(uid_of(pod), {})
+        self._syncer = PodSyncer(node, self._waiting_reasons)
+        self._ips_by_sandbox: dict[str, list[str]] = {}
+        self._backoff = Backoff(_ERROR_BACKOFF)
+        self._admit = admit
+        self._rejection: PodRejection | None = None
+        self._is_static = uid_of(pod) in node.static_pods.pods
         self._is_admitted = self._is_static or "startTime" in pod.get("status", {})
 
     @property
-    def has_room(self) -> bool:
-        """Whether the requests of the pod count on this node."""
-        if self.is_gone or self._refusal is not None or self._has_ended:
+    def holds_resources(self) -> bool:
+        """Whether the pod's requests count against the node's `allocatable`."""
+        if self.is_gone or self._rejection is not None or is_terminal(self.pod):
             return False
         return self._is_admitted or is_scheduled(self.pod)
 
     @property
-    def _has_ended(self) -> bool:
-        return self.pod.get("status", {}).get("phase") in ENDED
+    def should_terminate(self) -> bool:
+        """Whether the pod is terminating, or gone from the API."""
+        return self.is_gone or is_terminating(self.pod)
 
-    @property
-    def is_ending(self) -> bool:
-        """Whether the pod has to stop."""
-        return self.is_gone or bool(self.pod["metadata"].get("deletionTimestamp"))
-
-    def note(self, pod: Object | None) -> None:
-        """Note a new version of the pod, None if it is gone from the API."""
-        was_ending, before_s = self.is_ending, grace_s(self.pod)
+    def update(self, pod: Pod | None) -> None:
+        """Sync a new version of the pod; None means that it is gone from the API."""
+        was_terminating, old_grace_s = self.should_terminate, deletion_grace_s(self.pod)
         self.is_gone = pod is None
         self.pod = pod or self.pod
-        is_sooner = not was_ending or grace_s(self.pod) < before_s
-        if self.is_ending and is_sooner and self._work is not None:
-            self._work.cancel()
-        self._changed.set()
+        is_sooner = not was_terminating or deletion_grace_s(self.pod) < old_grace_s
+        if self.should_terminate and is_sooner and self._sync_task is not None:
+            self._sync_task.cancel()
+        self._needs_sync.set()
 
     def wake(self) -> None:
-        """Look at the pod again: the runtime has done something."""
-        self._changed.set()
+        """Request a sync, after a change of the pod's containers or probe results."""
+        self._needs_sync.set()
 
     async def run(self) -> None:
-        """Work until nothing is left of the pod."""
+        """Sync until the pod is completely removed, like the kubelet's `podWorkerLoop`."""
         while True:
-            self._changed.clear()
-            self._work = asyncio.create_task(self._reconcile(), name="pod-steps")
-            again_s: float | None = 0.0
+            self._needs_sync.clear()
+            self._sync_task = asyncio.create_task(self._sync(), name="pod-sync")
+            requeue_after_s: float | None = 0.0
             try:
-                again_s = await self._work
-                self._retries.reset()
+                requeue_after_s = await self._sync_task
+                self._backoff.reset()
             except asyncio.CancelledError:
                 if is_being_cancelled():
-                    self._work.cancel()
+                    self._sync_task.cancel()
                     raise
             except DecubeError as error:
-                again_s = self._retries.next_delay_s()
-                _log.warning("a pod is tried again", pod=self._title, error=error.message)
-            except Exception:  # noqa: BLE001 - the root of all work on pods
-                again_s = self._retries.next_delay_s()
-                _log.exception("a pod cannot be kept", pod=self._title)
-            if again_s is not None and again_s == _OVER:
+                requeue_after_s = self._backoff.next_delay_s()
+                _log.warning("pod sync failed, retrying", pod=self._log_name, error=error.message)
+            except Exception:  # noqa: BLE001 - the root of the pod's task
+                requeue_after_s = self._backoff.next_delay_s()
+                _log.exception("pod sync failed unexpectedly", pod=self._log_name)
+            if requeue_after_s == _REMOVED:
                 return
-            await self._pause(again_s)
+            await self._wait_for_next_sync(requeue_after_s)
 
-    async def _pause(self, seconds: float | None) -> None:
-        left_s = active_s_left(self.pod, self._node.now())
-        known = [one for one in (seconds, left_s) if one is not None]
+    async def _wait_for_next_sync(self, requeue_after_s: float | None) -> None:
+        delays = (requeue_after_s, _until_active_deadline_s(self.pod, self._node.clock.now()))
+        timeout_s = min((delay for delay in delays if delay is not None), default=None)
         try:
-            async with asyncio.timeout(min(known, default=None)):
-                await self._changed.wait()
+            async with asyncio.timeout(timeout_s):
+                await self._needs_sync.wait()
         except TimeoutError:
             return
 
     @property
-    def _title(self) -> str:
-        return f"{self.pod['metadata']['namespace']}/{self.pod['metadata']['name']}"
+    def _log_name(self) -> str:
+        return "/".join(key_of(self.pod))
 
-    async def _reconcile(self) -> float | None:
-        """Do the next steps. Return when to look again; a negative time if nothing is left."""
-        node, uid = self._node, self.pod["metadata"]["uid"]
-        runs = await node.runs_of(uid)
-        if self.is_ending:
-            return await self._end(runs)
-        if not await self._admit(runs):
+    async def _sync(self) -> float | None:
+        """Sync the pod once. Return the requeue delay, None for no requeue, or `_REMOVED`."""
+        node, uid = self._node, uid_of(self.pod)
+        state = await node.runtime_state(uid)
+        if self.should_terminate:
+            return await self._terminate(state)
+        if not await self._ensure_admitted(state):
             return None
-        if (left_s := active_s_left(self.pod, node.now())) is not None and left_s <= 0:
-            status = {**self.pod["status"], "phase": "Failed", **_DEADLINE}
-            self.pod = await node.write_status(self.pod, status)
-        if not self._is_static and is_lost(self.pod, runs):
+        remaining_s = _until_active_deadline_s(self.pod, node.clock.now())
+        if remaining_s is not None and remaining_s <= 0:
+            self.pod = await node.fail_pod(self.pod, "DeadlineExceeded", _DEADLINE_MESSAGE)
+        if not self._is_static and is_lost(self.pod, state):
             await self._fail_as_lost()
-        await self._adopt(runs)
-        found = plan(self.pod, runs, node.probes.health, node.now_ns())
-        for run in found.paused:
-            self._waits[run.name] = crash_loop(run, self.pod)
-        if not found.steps:
-            await self._report(runs)
-            return found.again_s
-        # The steps take long, so the results of the last ones are written at the same time.
-        retry_s, reported = await asyncio.gather(
-            self._do(found.steps, runs), self._report(runs), return_exceptions=True
+        await self._adopt(state)
+        plan = plan_sync(self.pod, state, node.prober.result, node.now_ns())
+        for instance in plan.backing_off:
+            self._waiting_reasons[instance.name] = crash_loop_reason(instance, self.pod)
+        if not plan.actions:
+            await self._report_status(state)
+            return plan.requeue_after_s
+        # Actions are slow, so the status that the previous sync produced is written meanwhile.
+        retry_after_s, reported = await asyncio.gather(
+            self._execute(plan.actions, state), self._report_status(state), return_exceptions=True
         )
-        if isinstance(retry_s, BaseException):
-            raise retry_s
+        if isinstance(retry_after_s, BaseException):
+            raise retry_after_s
         if isinstance(reported, BaseException):
             raise reported
-        if retry_s is None:
+        if retry_after_s is None:
             return 0.0
-        await self._report(await node.runs_of(uid))
-        return min(retry_s, found.again_s or retry_s)
+        await self._report_status(await node.runtime_state(uid))
+        return min(retry_after_s, plan.requeue_after_s or retry_after_s)
 
-    async def _end(self, runs: Runs) -> float:
-        """Remove the pod, unless lists only leave it out. Return when to look again."""
-        can_exist = self.is_gone and runs.pods and not self._is_static
-        if can_exist and await self._node.is_unreadable(self.pod):
-            return _UNREADABLE_S
-        self._waits.clear()  # No container starts again.
-        await end(self._node, self.pod, runs, None if self.is_gone else self._report)
-        return _OVER
+    async def _terminate(self, state: PodRuntimeState) -> float:
+        """Terminate the pod, unless it is missing from lists only because it cannot be decoded."""
+        may_exist = self.is_gone and state.sandboxes and not self._is_static
+        if may_exist and await self._node.is_unreadable(self.pod):
+            return _UNREADABLE_REQUEUE_S
+        self._waiting_reasons.clear()  # No container starts again.
+        await terminate_pod(
+            self._node, self.pod, state, None if self.is_gone else self._report_status
+        )
+        return _REMOVED
 
-    async def _admit(self, runs: Runs) -> bool:
-        """Return whether the pod may run. Otherwise it fails, without states of containers."""
-        if self._is_admitted or runs.pods:
+    async def _ensure_admitted(self, state: PodRuntimeState) -> bool:
+        """Return whether the pod is admitted. A rejected pod fails without container statuses."""
+        if self._is_admitted or state.sandboxes:
             self._is_admitted = True
             return True
-        if self._has_ended:
+        if is_terminal(self.pod):
             return False
-        if self._refusal is None:
-            self._refusal = self._refusal_of(self.pod)
-            if self._refusal is None:
+        if self._rejection is None:
+            self._rejection = self._admit(self.pod)
+            if self._rejection is None:
                 self._is_admitted = True
                 return True
-            self._node.events.record(self.pod, *self._refusal, is_warning=True)
-        status = {**self.pod.get("status", {}), "phase": "Failed", **self._refusal._asdict()}
-        await self._node.write_status(self.pod, status)
+            self._node.events.record(self.pod, *self._rejection, is_warning=True)
+        await self._node.fail_pod(self.pod, *self._rejection)
         return False
 
     async def _fail_as_lost(self) -> None:
-        """End the pod instead of running it a second time."""
-        reason = (_LOST["reason"], _LOST["message"])
-        self._waits |= {container["name"]: reason for container in self.pod["spec"]["containers"]}
-        status = {**self.pod["status"], "phase": "Failed", **_LOST}
-        self.pod = await self._node.write_status(self.pod, status)
-        self._node.events.record(self.pod, *reason, is_warning=True)
+        """Fail a pod whose containers have vanished, instead of running it a second time."""
+        for container in self.pod["spec"]["containers"]:
+            self._waiting_reasons[container["name"]] = _LOST
+        self.pod = await self._node.fail_pod(self.pod, *_LOST)
+        self._node.events.record(self.pod, *_LOST, is_warning=True)
 
-    async def _adopt(self, runs: Runs) -> None:
-        """Take over the address and the volumes of a pod that runs."""
-        if runs.pod is None:
+    async def _adopt(self, state: PodRuntimeState) -> None:
+        """Register the IP and volumes of a running pod, which a previous agent may have started."""
+        if state.ready_sandbox is None:
             return
-        if addresses := await self._addresses_in(runs):
-            self._node.note_address(self.pod, addresses[0])
+        if ips := await self._pod_ips(state):
+            self._node.register_pod_ip(self.pod, ips[0])
         await self._node.volumes.adopt(self.pod)
 
-    async def _do(self, steps: Sequence[Step], runs: Runs) -> float | None:
-        """Do steps. If something is missing, return when to try it again."""
-        retry_s: float | None = None
-        addresses = await self._addresses_in(runs)
-        for step in steps:
+    async def _execute(self, actions: Sequence[PodAction], state: PodRuntimeState) -> float | None:
+        """Execute actions. If containers cannot start, return the shortest retry delay."""
+        retry_after_s: float | None = None
+        ips = await self._pod_ips(state)
+        for action in actions:
             try:
-                await self._starter.do(self.pod, step, runs, addresses)
-            except Blocked as blocked:
-                self._waits[blocked.container] = blocked.reason
-                retry_s = min(blocked.retry_s, retry_s or blocked.retry_s)
-        return retry_s
+                await self._syncer.execute(self.pod, action, state, ips)
+            except ContainerStartError as error:
+                self._waiting_reasons[error.container] = error.waiting
+                retry_after_s = min(error.retry_after_s, retry_after_s or error.retry_after_s)
+        return retry_after_s
 
-    async def _addresses_in(self, runs: Runs) -> list[str]:
-        """Return the addresses of the running pod, or else the last ones."""
-        running = runs.pod
-        if running is not None and running.id not in self._addresses:
-            self._addresses = {running.id: await self._node.runtime.sandbox_ips(running.id)}
-        return next(iter(self._addresses.values()), [])
+    async def _pod_ips(self, state: PodRuntimeState) -> list[str]:
+        """Return the IPs of the ready sandbox, or else of the last sandbox that was ready."""
+        sandbox = state.ready_sandbox
+        if sandbox is not None and sandbox.id not in self._ips_by_sandbox:
+            self._ips_by_sandbox = {sandbox.id: await self._node.runtime.sandbox_ips(sandbox.id)}
+        return next(iter(self._ips_by_sandbox.values()), [])
 
-    async def _report(self, runs: Runs, *, is_last: bool = False) -> None:
-        """Write the status of the pod, if it has changed."""
-        addresses = await self._addresses_in(runs)
-        address = next(iter(addresses), self._node.address)
-        started, ready = self._node.probes.judged(self.pod, runs, address)
-        seen = Seen(self._node.address, addresses, self._waits, started, ready, is_last=is_last)
-        status = status_of(self.pod, runs, seen, self._node.now())
+    async def _report_status(self, state: PodRuntimeState, *, is_final: bool = False) -> None:
+        """Update the pod's probes, and write its status if that has changed."""
+        node, ips = self._node, await self._pod_ips(state)
+        started, ready = node.prober.update_pod(self.pod, state, next(iter(ips), node.address))
+        inputs = StatusInputs(node.address, ips, self._waiting_reasons, started, ready, is_final)
+        status = generate_pod_status(self.pod, state, inputs, node.clock.now())
         if status != (pod := self.pod).get("status"):
-            written = await self._node.write_status(pod, status, is_forced=self.is_ending)
-            if self.pod is pod:  # Otherwise the watch has brought a version that can be newer.
+            written = await node.write_status(pod, status, is_forced=self.should_terminate)
+            if self.pod is pod:  # Otherwise the informer has delivered a version that may be newer.
                 self.pod = written
+
+
+def _until_active_deadline_s(pod: Pod, now: datetime) -> float | None:
+    """Return the time left until `activeDeadlineSeconds`, None if no deadline applies."""
+    status, deadline_s = pod.get("status", {}), pod["spec"].get("activeDeadlineSeconds")
+    if deadline_s is None or "startTime" not in status or is_terminal(pod):
+        return None
+    return deadline_s - (now - datetime.fromisoformat(status["startTime"])).total_seconds()

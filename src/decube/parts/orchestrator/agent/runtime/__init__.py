@@ -1,1 +1,1 @@
-"""Pods in the container runtime: what is planned, done and reported."""
+"""The bridge between pods and the CRI, like the kubelet's `kuberuntime`: plans, configs, status."""

@@ -1,60 +1,80 @@
-"""What a pod means to the container runtime."""
+"""Translates a pod spec to the CRI's sandbox and container configurations.
+
+Labels and annotations must not change between releases: an upgraded agent adopts running containers
+by them. A container that needs an unsupported feature does not start.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.containers.types import ContainerConfig, PortMapping, SandboxConfig, SecurityOptions
-from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.dns import hostname_of, names_of
-from decube.parts.orchestrator.agent.runtime.state import FAILURES, IMAGE, failures_of
+from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.runtime.dns import pod_dns_config, pod_hostname
+from decube.parts.orchestrator.agent.runtime.environment import effective_limits, expand_variables
+from decube.parts.orchestrator.agent.runtime.logs import log_directory
+from decube.parts.orchestrator.agent.runtime.state import (
+    FAILURES_ANNOTATION,
+    IMAGE_ANNOTATION,
+    consecutive_failures,
+)
+from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import is_sidecar
-from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
 
     from decube.containers.types import ContainerInstance, Mount
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        AppArmorProfile,
+        Container,
+        Pod,
+        PodSecurityContext,
+        PodSpec,
+        SeccompProfile,
+        SecurityContext,
+    )
 
 POD_NAME_LABEL: Final = "io.kubernetes.pod.name"
 POD_NAMESPACE_LABEL: Final = "io.kubernetes.pod.namespace"
 POD_UID_LABEL: Final = "io.kubernetes.pod.uid"
 CONTAINER_NAME_LABEL: Final = "io.kubernetes.container.name"
-"""The labels by which other tools, such as crictl, know pods and containers."""
-_SHARES_MIN, _SHARES_MAX = 2, 262_144
-_BEST_EFFORT, _GUARANTEED = 1000, -997
-"""Which processes the kernel kills first without memory."""
-MESSAGE_POLICY: Final = "io.kubernetes.container.terminationMessagePolicy"
-"""The annotation that says where the last message of a container comes from."""
+"""The kubelet's labels on sandboxes and containers, which tools such as crictl also read."""
+_CPU_SHARES_MIN, _CPU_SHARES_MAX = 2, 262_144
+_OOM_BEST_EFFORT, _OOM_GUARANTEED = 1000, -997
+"""The `oom_score_adj` of these QoS classes. The kernel kills the highest score first."""
+MESSAGE_POLICY_ANNOTATION: Final = "io.kubernetes.container.terminationMessagePolicy"
+"""On a container instance: its `terminationMessagePolicy`."""
 
 
-class Facts(NamedTuple):
-    """What an agent knows about its machine.
+class NodeConfig(NamedTuple):
+    """The node's settings that affect pods. Without `cluster_dns`, pods use the host's servers."""
 
-    Without DNS servers, pods have those of the machine.
-    """
-
-    logs: Path
+    log_root: Path
     memory_bytes: int
-    dns: tuple[str, ...]
-    domain: str = "cluster.local"
+    cluster_dns: tuple[str, ...]
+    cluster_domain: str = "cluster.local"
 
 
-def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> SandboxConfig:
-    """Return the pod without its containers. `handler` is that of its RuntimeClass."""
+def sandbox_config(
+    pod: Pod, attempt: int, node_config: NodeConfig, runtime_handler: str = ""
+) -> SandboxConfig:
+    """Return the configuration of a pod's sandbox, like `generatePodSandboxConfig`."""
     metadata, spec = pod["metadata"], pod["spec"]
     security = spec.get("securityContext", {})
     containers = [*spec.get("initContainers", ()), *spec["containers"]]
-    is_privileged = any(one.get("securityContext", {}).get("privileged") for one in containers)
+    is_privileged = any(
+        container.get("securityContext", {}).get("privileged") for container in containers
+    )
     return SandboxConfig(
         namespace=metadata["namespace"],
         name=metadata["name"],
         uid=metadata["uid"],
         attempt=attempt,
-        log_directory=log_directory(pod, facts.logs),
-        hostname=hostname_of(pod, facts.domain),
+        log_directory=log_directory(pod, node_config.log_root),
+        hostname=pod_hostname(pod, node_config.cluster_domain),
         labels={
             **metadata.get("labels", {}),
             POD_NAME_LABEL: metadata["name"],
@@ -62,32 +82,31 @@ def pod_of(pod: Object, attempt: int, facts: Facts, handler: str = "") -> Sandbo
             POD_UID_LABEL: metadata["uid"],
         },
         annotations=metadata.get("annotations", {}),
-        dns=names_of(pod, facts.dns, facts.domain),
+        dns=pod_dns_config(pod, node_config.cluster_dns, node_config.cluster_domain),
         ports=tuple(
-            _ports([*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"]])
+            _port_mappings(
+                [*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"]]
+            )
         ),
-        runtime_handler=handler,
+        runtime_handler=runtime_handler,
         uses_host_network=bool(spec.get("hostNetwork")),
         uses_host_pid=bool(spec.get("hostPID")),
         uses_host_ipc=bool(spec.get("hostIPC")),
         shares_pid_namespace=bool(spec.get("shareProcessNamespace")),
-        sysctls={one["name"]: one["value"] for one in security.get("sysctls", ())},
+        sysctls={sysctl["name"]: sysctl["value"] for sysctl in security.get("sysctls", ())},
         security=SecurityOptions(
             is_privileged=is_privileged,
             user=security.get("runAsUser"),
             group=security.get("runAsGroup"),
-            supplemental_groups=_groups(security),
+            supplemental_groups=_supplemental_groups(security),
             seccomp=_seccomp(security.get("seccompProfile")),
-            se_linux=security.get("seLinuxOptions") or {},
+            se_linux=cast("dict[str, str]", security.get("seLinuxOptions") or {}),
         ),
     )
 
 
-class Materials(NamedTuple):
-    """What a container gets from others: variables, files of volumes, and processes to observe.
-
-    `image_user` is the user of its image, "" for root.
-    """
+class ContainerInputs(NamedTuple):
+    """The resolved inputs of a container's configuration. `image_user` is "" for root."""
 
     environment: Mapping[str, str]
     mounts: tuple[Mount, ...]
@@ -95,20 +114,23 @@ class Materials(NamedTuple):
     image_user: str = ""
 
 
-def container_of(
-    pod: Object,
-    container: Object,
-    after: ContainerInstance | None,
-    materials: Materials,
+def container_config(
+    pod: Pod,
+    container: Container,
+    previous: ContainerInstance | None,
+    inputs: ContainerInputs,
     memory_bytes: int,
 ) -> ContainerConfig:
-    """Return a container, which starts after another run if there was one."""
-    environment = materials.environment
-    name, attempt = container["name"], 0 if after is None else after.attempt + 1
-    limits, requests = limits_of(pod, container), container.get("resources", {}).get("requests", {})
-    shares = _amount(requests or limits, "cpu").milli * 1024 // 1000
-    has_ended = after is not None and after.state == "exited"
-    failures = failures_of(after) if after is not None and has_ended else 0
+    """Return the configuration of the instance after `previous`, like `generateContainerConfig`."""
+    environment = inputs.environment
+    name, attempt = container["name"], 0 if previous is None else previous.attempt + 1
+    limits, requests = (
+        effective_limits(pod, container),
+        container.get("resources", {}).get("requests", {}),
+    )
+    shares = _quantity(requests or limits, "cpu").milli * 1024 // 1000
+    has_exited = previous is not None and previous.state == "exited"
+    failures = consecutive_failures(previous) if previous is not None and has_exited else 0
     return ContainerConfig(
         name=name,
         attempt=attempt,
@@ -118,74 +140,74 @@ def container_of(
         arguments=_expanded(container.get("args"), environment),
         working_directory=container.get("workingDir", ""),
         environment=environment,
-        mounts=materials.mounts,
+        mounts=inputs.mounts,
         labels={
             CONTAINER_NAME_LABEL: name,
-            POD_NAME_LABEL: pod["metadata"]["name"],
-            POD_NAMESPACE_LABEL: pod["metadata"]["namespace"],
-            POD_UID_LABEL: pod["metadata"]["uid"],
+            POD_NAME_LABEL: name_of(pod),
+            POD_NAMESPACE_LABEL: namespace_of(pod),
+            POD_UID_LABEL: uid_of(pod),
         },
         annotations={
-            FAILURES: str(failures),
-            IMAGE: container["image"],
-            MESSAGE_POLICY: container.get("terminationMessagePolicy", "File"),
+            FAILURES_ANNOTATION: str(failures),
+            IMAGE_ANNOTATION: container["image"],
+            MESSAGE_POLICY_ANNOTATION: container.get("terminationMessagePolicy", "File"),
         },
         has_stdin=bool(container.get("stdin")),
         has_stdin_once=bool(container.get("stdinOnce")),
         has_tty=bool(container.get("tty")),
-        memory_bytes=_amount(limits, "memory").value,
-        cpus=_amount(limits, "cpu").milli / 1000,
-        cpu_shares=min(max(_SHARES_MIN, shares), _SHARES_MAX),
-        oom_score_adj=_oom_score(pod, requests, memory_bytes),
-        security=security_of(pod, container, materials.image_user),
-        target_container_id=materials.target_container_id,
+        memory_bytes=_quantity(limits, "memory").value,
+        cpus=_quantity(limits, "cpu").milli / 1000,
+        cpu_shares=min(max(_CPU_SHARES_MIN, shares), _CPU_SHARES_MAX),
+        oom_score_adj=_oom_score_adj(pod, requests, memory_bytes),
+        security=_security_options(pod, container, inputs.image_user),
+        target_container_id=inputs.target_container_id,
     )
 
 
-def limits_of(pod: Object, container: Object) -> dict[str, str]:
-    """Return the limits of a container, and those of its pod where it has none."""
-    shared = pod["spec"].get("resources", {}).get("limits", {})
-    return {**shared, **container.get("resources", {}).get("limits", {})}
-
-
-def security_of(pod: Object, container: Object, image_user: str) -> SecurityOptions:
-    """Return what a container may do: its own settings count before those of the pod."""
-    shared = pod["spec"].get("securityContext", {})
-    own = container.get("securityContext", {})
-    capabilities = own.get("capabilities", {})
-    is_privileged = bool(own.get("privileged"))
-    may_gain = own.get("allowPrivilegeEscalation", True)
-    settings = {**shared, **own}
-    user, group, user_name = settings.get("runAsUser"), settings.get("runAsGroup"), ""
-    if user is None and group is not None:  # The runtime takes a group only with a user.
+def _security_options(pod: Pod, container: Container, image_user: str) -> SecurityOptions:
+    """Return a container's security options, like `determineEffectiveSecurityContext`."""
+    pod_context = pod["spec"].get("securityContext", {})
+    container_context = container.get("securityContext", {})
+    capabilities = container_context.get("capabilities", {})
+    is_privileged = bool(container_context.get("privileged"))
+    allows_escalation = container_context.get("allowPrivilegeEscalation", True)
+    context = _merged_security_context(pod, container)
+    user, group, user_name = context.get("runAsUser"), context.get("runAsGroup"), ""
+    if user is None and group is not None:  # The CRI accepts a group only with a user.
         if image_user and not image_user.isdecimal():
             user_name = image_user
         else:
             user = int(image_user or 0)
     return SecurityOptions(
         is_privileged=is_privileged,
-        allows_privilege_escalation=bool(may_gain) or is_privileged,
+        allows_privilege_escalation=bool(allows_escalation) or is_privileged,
         user=user,
         user_name=user_name,
         group=group,
-        supplemental_groups=_groups(shared),
+        supplemental_groups=_supplemental_groups(pod_context),
         added_capabilities=tuple(capabilities.get("add", ())),
         dropped_capabilities=tuple(capabilities.get("drop", ())),
-        has_read_only_root=bool(own.get("readOnlyRootFilesystem")),
-        has_unmasked_proc=own.get("procMount") == "Unmasked",
-        seccomp=_seccomp(settings.get("seccompProfile")),
-        app_armor=_app_armor(settings.get("appArmorProfile")),
-        se_linux=settings.get("seLinuxOptions") or {},
+        has_read_only_root=bool(container_context.get("readOnlyRootFilesystem")),
+        has_unmasked_proc=container_context.get("procMount") == "Unmasked",
+        seccomp=_seccomp(context.get("seccompProfile")),
+        app_armor=_app_armor(context.get("appArmorProfile")),
+        se_linux=cast("dict[str, str]", context.get("seLinuxOptions") or {}),
     )
 
 
-def log_directory(pod: Object, logs: Path) -> Path:
-    """Return where the logs of a pod are, as on Kubernetes."""
-    metadata = pod["metadata"]
-    return logs / f"{metadata['namespace']}_{metadata['name']}_{metadata['uid']}"
+def _merged_security_context(pod: Pod, container: Container) -> SecurityContext:
+    """Return a container's `securityContext`, with the pod's fields as defaults."""
+    pod_level = pod["spec"].get("securityContext", {})
+    return cast("SecurityContext", {**pod_level, **container.get("securityContext", {})})
 
 
-def _ports(containers: list[Object]) -> list[PortMapping]:
+def needs_image_user(pod: Pod, container: Container) -> bool:
+    """Return whether `runAsNonRoot` or `runAsGroup` is set without `runAsUser`."""
+    context = _merged_security_context(pod, container)
+    return "runAsUser" not in context and ("runAsNonRoot" in context or "runAsGroup" in context)
+
+
+def _port_mappings(containers: list[Container]) -> list[PortMapping]:
     return [
         PortMapping(
             container_port=port["containerPort"],
@@ -199,13 +221,13 @@ def _ports(containers: list[Object]) -> list[PortMapping]:
     ]
 
 
-def _groups(security: Mapping[str, Any]) -> tuple[int, ...]:
+def _supplemental_groups(security: PodSecurityContext) -> tuple[int, ...]:
     group = security.get("fsGroup")
     return (*security.get("supplementalGroups", ()), *(() if group is None else (group,)))
 
 
-def _seccomp(profile: Mapping[str, str] | None) -> str:
-    """Return a profile. Without one, Kubernetes confines nothing."""
+def _seccomp(profile: SeccompProfile | None) -> str:
+    """Return the CRI client's name for a `seccompProfile`. The default is `unconfined`."""
     if profile is None or profile["type"] == "Unconfined":
         return "unconfined"
     if profile["type"] == "RuntimeDefault":
@@ -213,81 +235,66 @@ def _seccomp(profile: Mapping[str, str] | None) -> str:
     return f"/var/lib/kubelet/seccomp/{profile['localhostProfile']}"
 
 
-def _app_armor(profile: Mapping[str, str] | None) -> str:
+def _app_armor(profile: AppArmorProfile | None) -> str:
     if profile is None:
         return ""
-    usual = {"RuntimeDefault": "default", "Unconfined": "unconfined"}
-    return usual.get(profile["type"]) or profile["localhostProfile"]
+    built_in = {"RuntimeDefault": "default", "Unconfined": "unconfined"}
+    return built_in.get(profile["type"]) or profile["localhostProfile"]
 
 
 def _expanded(words: list[str] | None, environment: Mapping[str, str]) -> tuple[str, ...]:
-    return tuple(expand(word, environment) for word in words or ())
+    return tuple(expand_variables(word, environment) for word in words or ())
 
 
-def expand(text: str, environment: Mapping[str, str]) -> str:
-    """Replace `$(NAME)` by the value of a variable. `$$` is a dollar sign."""
-    found, at = [], 0
-    while (start := text.find("$", at)) >= 0 and start + 1 < len(text):
-        found.append(text[at:start])
-        following = text[start + 1]
-        end = text.find(")", start) if following == "(" else -1
-        if following == "$":
-            found.append("$")
-            at = start + 2
-        elif end > 0 and text[start + 2 : end] in environment:
-            found.append(environment[text[start + 2 : end]])
-            at = end + 1
-        else:
-            at = end + 1 if end > 0 else start + 1
-            found.append(text[start:at])
-    return "".join(found) + text[at:]
+def _quantity(quantities: Mapping[str, str], name: str) -> Quantity:
+    return parse_quantity(str(quantities.get(name, "0")))
 
 
-def _amount(amounts: Mapping[str, str], name: str) -> Any:  # noqa: ANN401 - a Quantity
-    return parse_quantity(str(amounts.get(name, "0")))
+def _oom_score_adj(pod: Pod, requests: Mapping[str, str], memory_bytes: int) -> int:
+    """Return a container's `oom_score_adj`, like `qos.GetContainerOOMScoreAdjust`."""
+    qos_class = pod.get("status", {}).get("qosClass", "BestEffort")
+    if qos_class == "Guaranteed" or pod["spec"].get("priorityClassName") == "system-node-critical":
+        return _OOM_GUARANTEED
+    if qos_class == "BestEffort":
+        return _OOM_BEST_EFFORT
+    per_mille = 1000 * _quantity(requests, "memory").value // max(1, memory_bytes)
+    return min(max(3, 1000 - per_mille), 999)
 
 
-def _oom_score(pod: Object, requests: Mapping[str, str], memory_bytes: int) -> int:
-    quality = pod.get("status", {}).get("qosClass", "BestEffort")
-    if quality == "Guaranteed" or pod["spec"].get("priorityClassName") == "system-node-critical":
-        return _GUARANTEED
-    if quality == "BestEffort":
-        return _BEST_EFFORT
-    share = 1000 * _amount(requests, "memory").value // max(1, memory_bytes)
-    return int(min(max(3, 1000 - share), 999))
+def verify_supported(pod: Pod, container: Container) -> None:
+    """Raise `PodConfigError` if a container needs a feature that this node lacks."""
+    if features := ", ".join(dict.fromkeys(_unsupported_features(pod["spec"], container))):
+        raise PodConfigError(f"this node does not support {features}")
 
 
-def refuse_unsupported(pod: Object, container: Object) -> None:
-    """Raise `NotConfigured` if a container would run without something that it asks for."""
-    if found := ", ".join(dict.fromkeys(_unsupported(pod["spec"], container))):
-        raise NotConfigured(f"this node does not support {found}")
-
-
-def refuse_root(pod: Object, container: Object, image_user: str) -> None:
-    """Raise `NotConfigured` if a container must not run as root, but could."""
-    settings = {**pod["spec"].get("securityContext", {}), **container.get("securityContext", {})}
-    if not settings.get("runAsNonRoot"):
+def verify_run_as_non_root(pod: Pod, container: Container, image_user: str) -> None:
+    """Raise `PodConfigError` if `runAsNonRoot` could be violated, like `verifyRunAsNonRoot`."""
+    context = _merged_security_context(pod, container)
+    if not context.get("runAsNonRoot"):
         return
-    user, name = str(settings.get("runAsUser", image_user or 0)), container["name"]
+    user, name = str(context.get("runAsUser", image_user or 0)), container["name"]
     if user == "root" or (user.isdecimal() and not int(user)):
-        raise NotConfigured(f"container {name} has runAsNonRoot and would run as root")
+        raise PodConfigError(f"container {name} has runAsNonRoot and would run as root")
     if not user.isdecimal():
-        text = f'container {name} has runAsNonRoot, but the user "{user}" of its image'
-        raise NotConfigured(f"{text} is not a number: set runAsUser")
+        message = f'container {name} has runAsNonRoot, but the user "{user}" of its image'
+        raise PodConfigError(f"{message} is not a number: set runAsUser")
 
 
-def _unsupported(spec: Object, container: Object) -> Iterator[str]:
+def _unsupported_features(spec: PodSpec, container: Container) -> Iterator[str]:
     if spec.get("hostUsers") is False:
         yield "hostUsers: false"
     if spec.get("securityContext", {}).get("supplementalGroupsPolicy") == "Strict":
         yield "supplementalGroupsPolicy: Strict"
-    for part, name in (("resources", "claims"), ("lifecycle", "stopSignal")):
-        if container.get(part, {}).get(name):
-            yield f"{part}.{name}"
+    if container.get("resources", {}).get("claims"):
+        yield "resources.claims"
+    if container.get("lifecycle", {}).get("stopSignal"):
+        yield "lifecycle.stopSignal"
     for rule in container.get("restartPolicyRules", ()):
         if rule.get("action") != "Restart":
             yield f"the action {rule.get('action')} of restartPolicyRules"
-    if any("fileKeyRef" in (one.get("valueFrom") or {}) for one in container.get("env", ())):
+    if any("fileKeyRef" in (env.get("valueFrom") or {}) for env in container.get("env", ())):
         yield "fileKeyRef"
-    if any(one.get("recursiveReadOnly") == "Enabled" for one in container.get("volumeMounts", ())):
+    if any(
+        mount.get("recursiveReadOnly") == "Enabled" for mount in container.get("volumeMounts", ())
+    ):
         yield "recursiveReadOnly: Enabled"

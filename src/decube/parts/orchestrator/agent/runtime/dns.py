@@ -1,4 +1,4 @@
-"""The name of a pod, and how it resolves others."""
+"""A pod's hostname, `/etc/resolv.conf` and `/etc/hosts`."""
 
 from __future__ import annotations
 
@@ -7,99 +7,102 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.types import DnsConfig
+from decube.parts.orchestrator.model.metadata import namespace_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod, PodDNSConfigOption
 
-_LABEL_MAX: Final = 63
-_RESOLVER: Final = Path("/etc/resolv.conf")
-_SYSTEMD_SERVER: Final = "127.0.0.53"
-_SYSTEMD_RESOLVER: Final = Path("/run/systemd/resolve/resolv.conf")
-"""The servers that systemd asks. Pods do not reach its own."""
-_OF_MACHINE: Final = Path("/etc/hosts")
-_START: Final = """\
+_HOSTNAME_LENGTH_MAX: Final = 63
+_RESOLV_CONF: Final = Path("/etc/resolv.conf")
+_SYSTEMD_STUB: Final = "127.0.0.53"
+_SYSTEMD_RESOLV_CONF: Final = Path("/run/systemd/resolve/resolv.conf")
+"""The upstream servers of systemd-resolved, whose loopback stub pods cannot reach."""
+_HOSTS_FILE: Final = Path("/etc/hosts")
+_HOSTS_HEADER: Final = """\
 # managed by the agent of this node
 127.0.0.1\tlocalhost
 ::1\tlocalhost ip6-localhost ip6-loopback
 """
 
 
-def own_names(pod: Object, domain: str) -> list[str]:
-    """Return the names of a pod, the longest first."""
+def _pod_names(pod: Pod, domain: str) -> list[str]:
+    """Return a pod's FQDN, if it has a `subdomain`, and its hostname."""
     metadata, spec = pod["metadata"], pod["spec"]
     if name := spec.get("hostnameOverride"):
         return [name]
-    name = (spec.get("hostname") or metadata["name"])[:_LABEL_MAX].rstrip("-.")
+    name = (spec.get("hostname") or metadata["name"])[:_HOSTNAME_LENGTH_MAX].rstrip("-.")
     if subdomain := spec.get("subdomain"):
         return [f"{name}.{subdomain}.{metadata['namespace']}.svc.{domain}", name]
     return [name]
 
 
-def hostname_of(pod: Object, domain: str) -> str:
-    """Return the name that the kernel has for a pod."""
-    return own_names(pod, domain)[0 if pod["spec"].get("setHostnameAsFQDN") else -1]
+def pod_hostname(pod: Pod, domain: str) -> str:
+    """Return the hostname for a pod's UTS namespace, honoring `setHostnameAsFQDN`."""
+    return _pod_names(pod, domain)[0 if pod["spec"].get("setHostnameAsFQDN") else -1]
 
 
-def names_of(pod: Object, servers: tuple[str, ...], domain: str) -> DnsConfig:
-    """Return how a pod resolves names. `servers` are those of the cluster."""
+def pod_dns_config(pod: Pod, cluster_dns: tuple[str, ...], domain: str) -> DnsConfig:
+    """Apply a pod's `dnsPolicy` and `dnsConfig`, like the kubelet's `GetPodDNS`."""
     spec = pod["spec"]
-    policy, own = spec.get("dnsPolicy", "ClusterFirst"), spec.get("dnsConfig", {})
+    policy, custom = spec.get("dnsPolicy", "ClusterFirst"), spec.get("dnsConfig", {})
     uses_cluster = policy == "ClusterFirstWithHostNet" or (
         policy == "ClusterFirst" and not spec.get("hostNetwork")
     )
-    if uses_cluster and servers:
-        places = (f"{pod['metadata']['namespace']}.svc.", "svc.", "")
+    if uses_cluster and cluster_dns:
+        prefixes = (f"{namespace_of(pod)}.svc.", "svc.", "")
         base = DnsConfig(
-            servers=servers,
-            searches=tuple(f"{place}{domain}" for place in places),
+            servers=cluster_dns,
+            searches=tuple(f"{prefix}{domain}" for prefix in prefixes),
             options=("ndots:5",),
         )
     else:
-        base = DnsConfig() if policy == "None" else machine_names()
-    # An option appears once: glibc takes the last one with a name, and musl the first.
-    options = (*base.options, *map(_option, own.get("options", ())))
+        base = DnsConfig() if policy == "None" else host_dns_config()
+    # Deduplicate options by name: glibc uses the last occurrence, and musl the first.
+    options = (*base.options, *map(_format_option, custom.get("options", ())))
     return DnsConfig(
-        servers=tuple(dict.fromkeys((*base.servers, *own.get("nameservers", ())))),
-        searches=tuple(dict.fromkeys((*base.searches, *own.get("searches", ())))),
-        options=tuple({one.partition(":")[0]: one for one in options}.values()),
+        servers=tuple(dict.fromkeys((*base.servers, *custom.get("nameservers", ())))),
+        searches=tuple(dict.fromkeys((*base.searches, *custom.get("searches", ())))),
+        options=tuple({option.partition(":")[0]: option for option in options}.values()),
     )
 
 
-def machine_names(file: Path = _RESOLVER, of_systemd: Path = _SYSTEMD_RESOLVER) -> DnsConfig:
-    """Return how this machine resolves names."""
-    found = _read(file)
-    if found.servers == (_SYSTEMD_SERVER,) and of_systemd.exists():
-        return _read(of_systemd)
-    return found
+def host_dns_config(
+    file: Path = _RESOLV_CONF, systemd_file: Path = _SYSTEMD_RESOLV_CONF
+) -> DnsConfig:
+    """Return the host's resolver configuration, bypassing the stub of systemd-resolved."""
+    config = _parse_resolv_conf(file)
+    if config.servers == (_SYSTEMD_STUB,) and systemd_file.exists():
+        return _parse_resolv_conf(systemd_file)
+    return config
 
 
-def _read(file: Path) -> DnsConfig:
-    found: dict[str, list[str]] = {"nameserver": [], "search": [], "options": []}
+def _parse_resolv_conf(file: Path) -> DnsConfig:
+    entries: dict[str, list[str]] = {"nameserver": [], "search": [], "options": []}
     with suppress(OSError):
         for line in file.read_text("utf-8", "replace").splitlines():
             match line.partition("#")[0].split():
                 case ["search", *values]:
-                    found["search"] = values
-                case [("nameserver" | "options") as kind, *values]:
-                    found[kind] += values
+                    entries["search"] = values
+                case [("nameserver" | "options") as keyword, *values]:
+                    entries[keyword] += values
     return DnsConfig(
-        servers=tuple(found["nameserver"]),
-        searches=tuple(found["search"]),
-        options=tuple(found["options"]),
+        servers=tuple(entries["nameserver"]),
+        searches=tuple(entries["search"]),
+        options=tuple(entries["options"]),
     )
 
 
-def _option(option: Object) -> str:
-    return f"{option['name']}:{option['value']}" if option.get("value") else str(option["name"])
+def _format_option(option: PodDNSConfigOption) -> str:
+    return f"{option['name']}:{option['value']}" if option.get("value") else option["name"]
 
 
-def hosts_file(pod: Object, domain: str = "cluster.local") -> str:
-    """Return the names of this machine, of the pod, and what its spec adds."""
-    spec, start = pod["spec"], _START
-    entries = [(one["ip"], *one.get("hostnames", ())) for one in spec.get("hostAliases", ())]
+def hosts_file(pod: Pod, domain: str = "cluster.local") -> str:
+    """Return a pod's `/etc/hosts`: the host's file or the pod's own IPs, then `hostAliases`."""
+    spec, header = pod["spec"], _HOSTS_HEADER
+    entries = [(alias["ip"], *alias.get("hostnames", ())) for alias in spec.get("hostAliases", ())]
     if not spec.get("hostNetwork"):
         addresses = pod.get("status", {}).get("podIPs", ())
-        entries[:0] = [(one["ip"], *own_names(pod, domain)) for one in addresses]
-    elif _OF_MACHINE.exists():
-        start = _OF_MACHINE.read_text("utf-8", "replace") + "\n"
-    return start + "".join("\t".join(entry) + "\n" for entry in entries)
+        entries[:0] = [(address["ip"], *_pod_names(pod, domain)) for address in addresses]
+    elif _HOSTS_FILE.exists():
+        header = _HOSTS_FILE.read_text("utf-8", "replace") + "\n"
+    return header + "".join("\t".join(entry) + "\n" for entry in entries)

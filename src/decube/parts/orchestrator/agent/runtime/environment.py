@@ -1,4 +1,4 @@
-"""The environment variables of a container."""
+"""Resolves a container's environment: `env`, `envFrom`, the downward API and Service links."""
 
 from __future__ import annotations
 
@@ -6,157 +6,205 @@ import base64
 from collections import ChainMap
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.cri_config import expand, limits_of
+from decube.parts.orchestrator.agent.references import PodConfigError, ReferencedObjects
+from decube.parts.orchestrator.model.api import Container, Pod
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.agent.references import References
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        ConfigMap,
+        Container,
+        EnvFromSource,
+        EnvVarSource,
+        Pod,
+        ResourceFieldSelector,
+        Secret,
+        Service,
+    )
 
 _NANO: Final = 10**9
-_API: Final = {
+_API_SERVICE: Final[Service] = {
     "metadata": {"name": "kubernetes"},
     "spec": {"clusterIP": API_ADDRESS, "ports": [{"name": "https", "port": 443}]},
 }
 
 
-def links(pod: Object, known: References) -> dict[str, str]:
-    """Return the variables that name Services. The API has them even before any is known."""
-    found = _links(_API)
+def service_variables(pod: Pod, references: ReferencedObjects) -> dict[str, str]:
+    """Return the Service links, like `getServiceEnvVarMap`. `KUBERNETES_*` is always included."""
+    variables = _service_links(_API_SERVICE)
     if pod["spec"].get("enableServiceLinks", True):
-        for service in known.services(pod["metadata"]["namespace"]):
-            found |= _links(service)
-    return found
+        for service in references.services(namespace_of(pod)):
+            variables |= _service_links(service)
+    return variables
 
 
-async def variables(
-    pod: Object, container: Object, known: References, linked: dict[str, str]
+async def container_variables(
+    pod: Pod, container: Container, references: ReferencedObjects, service_links: dict[str, str]
 ) -> dict[str, str]:
-    """Return the own variables of a container, which can refer to `linked` ones.
+    """Resolve `envFrom` and `env`, like the kubelet's `makeEnvironmentVariables`.
 
-    Raises `NotConfigured`, and other `DecubeError`s.
+    A `value` can refer to earlier variables and to `service_links`. Raises `PodConfigError`, and
+    other `DecubeError`s.
     """
-    namespace = pod["metadata"]["namespace"]
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for source in container.get("envFrom", ()):
-        values = await _all_of(source, namespace, known)
+        values = await _env_from(source, namespace_of(pod), references)
         prefix = source.get("prefix", "")
-        found |= {f"{prefix}{name}": value for name, value in values.items()}
-    for one in container.get("env", ()):
-        name, source = one["name"], one.get("valueFrom")
-        if source is None:
-            found[name] = expand(one.get("value", ""), ChainMap(found, linked))
-        elif (value := await _value(source, pod, container, known)) is not None:
-            found[name] = value
-    return found
+        variables |= {f"{prefix}{name}": value for name, value in values.items()}
+    for variable in container.get("env", ()):
+        name, value_from = variable["name"], variable.get("valueFrom")
+        if value_from is None:
+            visible = ChainMap(variables, service_links)
+            variables[name] = expand_variables(variable.get("value", ""), visible)
+        elif (value := await _value_from(value_from, pod, container, references)) is not None:
+            variables[name] = value
+    return variables
 
 
-async def _all_of(source: Object, namespace: str, known: References) -> dict[str, str]:
-    """Return all values of a ConfigMap or Secret."""
-    for kind in ("configMapRef", "secretRef"):
-        if reference := source.get(kind):
-            return await _data(kind[:-3], reference, namespace, known)
+def expand_variables(template: str, variables: Mapping[str, str]) -> str:
+    """Replace each defined `$(NAME)` with its value, like `expansion.Expand`. `$$` escapes `$`."""
+    parts, position = [], 0
+    while (start := template.find("$", position)) >= 0 and start + 1 < len(template):
+        parts.append(template[position:start])
+        following = template[start + 1]
+        end = template.find(")", start) if following == "(" else -1
+        if following == "$":
+            parts.append("$")
+            position = start + 2
+        elif end > 0 and template[start + 2 : end] in variables:
+            parts.append(variables[template[start + 2 : end]])
+            position = end + 1
+        else:
+            position = end + 1 if end > 0 else start + 1
+            parts.append(template[start:position])
+    return "".join(parts) + template[position:]
+
+
+async def _env_from(
+    source: EnvFromSource, namespace: str, references: ReferencedObjects
+) -> dict[str, str]:
+    """Return all values of the ConfigMap or Secret in an `envFrom` entry."""
+    if config_map := source.get("configMapRef"):
+        return _config_map_values(await references.config_map(namespace, config_map))
+    if secret := source.get("secretRef"):
+        return _secret_values(await references.secret(namespace, secret))
     return {}
 
 
-async def _value(source: Object, pod: Object, container: Object, known: References) -> str | None:
-    """Return a value, None if it is optional and missing."""
-    if reference := source.get("fieldRef"):
-        return field_of(pod, reference["fieldPath"])
-    if reference := source.get("resourceFieldRef"):
-        return amount_of(pod, container, reference, known.allocatable)
-    for kind in ("configMap", "secret"):
-        if (reference := source.get(f"{kind}KeyRef")) is None:
-            continue
-        values = await _data(kind, reference, pod["metadata"]["namespace"], known)
-        if reference["key"] in values:
-            return values[reference["key"]]
-        if not reference.get("optional"):
-            place = f"{pod['metadata']['namespace']}/{reference['name']}"
-            title = "ConfigMap" if kind == "configMap" else "Secret"
-            raise NotConfigured(f"couldn't find key {reference['key']} in {title} {place}")
-    return None
+async def _value_from(
+    source: EnvVarSource, pod: Pod, container: Container, references: ReferencedObjects
+) -> str | None:
+    """Resolve a `valueFrom`. Return None if its key is optional and missing."""
+    if field := source.get("fieldRef"):
+        return pod_field_value(pod, field["fieldPath"])
+    if resource := source.get("resourceFieldRef"):
+        return resource_field_value(pod, container, resource, references.allocatable)
+    namespace = namespace_of(pod)
+    if selector := source.get("configMapKeyRef"):
+        kind, values = (
+            "ConfigMap",
+            _config_map_values(await references.config_map(namespace, selector)),
+        )
+    elif selector := source.get("secretKeyRef"):
+        kind, values = "Secret", _secret_values(await references.secret(namespace, selector))
+    else:
+        return None
+    key = selector["key"]
+    if key not in values and not selector.get("optional"):
+        raise PodConfigError(f"couldn't find key {key} in {kind} {namespace}/{selector['name']}")
+    return values.get(key)
 
 
-async def _data(kind: str, reference: Object, namespace: str, known: References) -> dict[str, str]:
-    is_optional = bool(reference.get("optional"))
-    found = await known.source(kind, (namespace, reference["name"]), is_optional=is_optional)
-    data = found.get("data") or {}
-    if kind == "configMap":
-        return dict(data)
-    return {name: base64.b64decode(value).decode(errors="replace") for name, value in data.items()}
+def _config_map_values(config_map: ConfigMap) -> dict[str, str]:
+    return config_map.get("data") or {}
 
 
-def field_of(pod: Object, path: str) -> str:
-    """Return a field of a pod as the downward API shows it."""
-    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status", {})
-    simple = {
-        "metadata.name": metadata["name"],
-        "metadata.namespace": metadata["namespace"],
-        "metadata.uid": metadata["uid"],
+def _secret_values(secret: Secret) -> dict[str, str]:
+    data = secret.get("data") or {}
+    return {key: base64.b64decode(value).decode(errors="replace") for key, value in data.items()}
+
+
+def pod_field_value(pod: Pod, path: str) -> str:
+    """Return the value of a downward API `fieldRef`, like `podFieldSelectorRuntimeValue`."""
+    spec, status = pod["spec"], pod.get("status", {})
+    fields = {
+        "metadata.name": name_of(pod),
+        "metadata.namespace": namespace_of(pod),
+        "metadata.uid": uid_of(pod),
         "spec.nodeName": spec.get("nodeName", ""),
         "spec.serviceAccountName": spec.get("serviceAccountName", ""),
         "status.hostIP": status.get("hostIP", ""),
-        "status.hostIPs": ",".join(one["ip"] for one in status.get("hostIPs", ())),
+        "status.hostIPs": ",".join(address["ip"] for address in status.get("hostIPs", ())),
         "status.podIP": status.get("podIP", ""),
-        "status.podIPs": ",".join(one["ip"] for one in status.get("podIPs", ())),
+        "status.podIPs": ",".join(address["ip"] for address in status.get("podIPs", ())),
     }
-    if path in simple:
-        return str(simple[path])
-    for part in ("labels", "annotations"):
-        values: Mapping[str, str] = metadata.get(part, {})
-        if path == f"metadata.{part}":
-            return "\n".join(f'{name}="{_quoted(values[name])}"' for name in sorted(values))
-        if path.startswith(f"metadata.{part}['"):
-            return values.get(path.removeprefix(f"metadata.{part}['").removesuffix("']"), "")
+    if path in fields:
+        return fields[path]
+    for field, values in (("labels", labels_of(pod)), ("annotations", annotations_of(pod))):
+        if path == f"metadata.{field}":
+            return "\n".join(f'{name}="{_escaped(values[name])}"' for name in sorted(values))
+        if path.startswith(f"metadata.{field}['"):
+            return values.get(path.removeprefix(f"metadata.{field}['").removesuffix("']"), "")
     return ""
 
 
-def _quoted(text: str) -> str:
-    return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+def _escaped(value: str) -> str:
+    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
-def amount_of(
-    pod: Object, container: Object, reference: Object, allocatable: Mapping[str, str]
+def resource_field_value(
+    pod: Pod, container: Container, selector: ResourceFieldSelector, allocatable: Mapping[str, str]
 ) -> str:
-    """Return a limit or request of a container as a number of its divisor.
+    """Return the value of a `resourceFieldRef`: a request or limit divided by `divisor`.
 
-    Without a limit, a container can use all that the node has for pods.
+    A missing limit defaults to the node's `allocatable`.
     """
-    named = reference.get("containerName", container["name"])
+    name = selector.get("containerName", container["name"])
     containers = [*pod["spec"]["containers"], *pod["spec"].get("initContainers", ())]
-    chosen = next((one for one in containers if one["name"] == named), container)
-    side, _, resource = reference["resource"].partition(".")
-    amounts = chosen.get("resources", {}).get("requests", {})
-    if side == "limits":
-        amounts = {**allocatable, **limits_of(pod, chosen)}
-    divisor = parse_quantity(str(reference.get("divisor") or "1")).nano or _NANO
-    return str(-(-parse_quantity(str(amounts.get(resource, "0"))).nano // divisor))
+    selected = next((candidate for candidate in containers if candidate["name"] == name), container)
+    section, _, resource = selector["resource"].partition(".")
+    quantities = selected.get("resources", {}).get("requests", {})
+    if section == "limits":
+        quantities = {**allocatable, **effective_limits(pod, selected)}
+    divisor = parse_quantity(str(selector.get("divisor") or "1")).nano or _NANO
+    return str(-(-parse_quantity(str(quantities.get(resource, "0"))).nano // divisor))
 
 
-def _links(service: Object) -> dict[str, str]:
-    """Return the variables that Docker's links had."""
+def effective_limits(pod: Pod, container: Container) -> dict[str, str]:
+    """Return a container's limits, with the pod-level limits as defaults."""
+    pod_level = pod["spec"].get("resources", {}).get("limits", {})
+    return {**pod_level, **container.get("resources", {}).get("limits", {})}
+
+
+def _service_links(service: Service) -> dict[str, str]:
+    """Return the Docker-link style variables of a Service, like `envvars.FromServices`."""
     address, ports = service["spec"].get("clusterIP", ""), service["spec"].get("ports") or []
     if address in ("", "None") or not ports:
         return {}
-    name = service["metadata"]["name"].upper().replace("-", "_")
-    found = {f"{name}_SERVICE_HOST": address, f"{name}_SERVICE_PORT": str(ports[0]["port"])}
+    name = name_of(service).upper().replace("-", "_")
+    variables = {f"{name}_SERVICE_HOST": address, f"{name}_SERVICE_PORT": str(ports[0]["port"])}
     for port in ports:
         if port.get("name"):
-            title = port["name"].upper().replace("-", "_")
-            found[f"{name}_SERVICE_PORT_{title}"] = str(port["port"])
+            port_name = port["name"].upper().replace("-", "_")
+            variables[f"{name}_SERVICE_PORT_{port_name}"] = str(port["port"])
         protocol = port.get("protocol", "TCP")
-        start = f"{name}_PORT_{port['port']}_{protocol}"
-        address_of_port = f"{protocol.lower()}://{address}:{port['port']}"
-        found.setdefault(f"{name}_PORT", address_of_port)
-        found |= {
-            start: address_of_port,
-            f"{start}_PROTO": protocol.lower(),
-            f"{start}_PORT": str(port["port"]),
-            f"{start}_ADDR": address,
+        prefix = f"{name}_PORT_{port['port']}_{protocol}"
+        url = f"{protocol.lower()}://{address}:{port['port']}"
+        variables.setdefault(f"{name}_PORT", url)
+        variables |= {
+            prefix: url,
+            f"{prefix}_PROTO": protocol.lower(),
+            f"{prefix}_PORT": str(port["port"]),
+            f"{prefix}_ADDR": address,
         }
-    return found
+    return variables

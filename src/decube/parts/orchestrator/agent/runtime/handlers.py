@@ -1,103 +1,178 @@
-"""One check of a container: a command in it, or a request to it."""
+"""Runs the actions of probes and lifecycle hooks: `exec`, `httpGet`, `tcpSocket` and `grpc`."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from urllib.parse import quote
 
 from decube.client.tls import insecure_tls_context
+from decube.kit.errors import DecubeError
 from decube.kit.http.messages import MalformedMessage, encode_request_head, read_status
 
 if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.events import NodeEventRecorder
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        GRPCAction,
+        HTTPGetAction,
+        LifecycleHandler,
+        Pod,
+        Probe,
+        TCPSocketAction,
+    )
 
-_OK, _REDIRECTS_END = 200, 400
+_SUCCESS_MIN, _ERROR_MIN = 200, 400
 _HEADER_BYTES_MAX: Final = 16 * 1024
 _OUTPUT_MAX: Final = 1024
+_HOOK_S_MAX: Final = 3600.0
 
 
-class Target(NamedTuple):
-    """The container of a check, and the address of its pod."""
+class HandlerTarget(NamedTuple):
+    """The container that a probe or hook runs against."""
 
     runtime: ContainerRuntime
     container_id: str
-    address: str
-    container: Object
+    pod_ip: str
+    container: Container
 
 
-async def check(wanted: Object, target: Target, timeout_s: float) -> str:
-    """Do a check, and return what is wrong, "" if nothing is. Raises `DecubeError`."""
-    if command := wanted.get("exec"):
+async def run_handler(handler: Probe, target: HandlerTarget, timeout_s: float) -> str:
+    """Run an action. Return its failure message, "" on success. Raises `DecubeError`."""
+    if command := handler.get("exec"):
         code, output = await target.runtime.exec_sync(
             target.container_id, command.get("command", ()), timeout_s
         )
         return "" if not code else output.decode(errors="replace")[:_OUTPUT_MAX] or f"exit {code}"
-    kind = next((name for name in _REQUESTS if wanted.get(name)), "")
-    if not kind:
-        return ""
     try:
         async with asyncio.timeout(timeout_s):
-            return await _REQUESTS[kind](wanted[kind], target)
+            return await _run_network_action(handler, target)
     except TimeoutError:
-        return f"no answer within {timeout_s:g} s"
+        return f"no response within {timeout_s:g} s"
     except (OSError, ValueError) as error:
         return str(error)
 
 
-def _port(port: int | str, container: Object) -> int:
-    """Return the number of a port. Raises `ValueError`."""
+async def _run_network_action(handler: Probe, target: HandlerTarget) -> str:
+    if http_get := handler.get("httpGet"):
+        return await _http_get(http_get, target)
+    if tcp_socket := handler.get("tcpSocket"):
+        return await _tcp_socket(tcp_socket, target)
+    if grpc := handler.get("grpc"):
+        return await _grpc_health(grpc, target)
+    return ""
+
+
+def _resolve_port(port: int | str, container: Container) -> int:
+    """Resolve a port number or the name of a container port. Raises `ValueError`."""
     if isinstance(port, int) or port.isdecimal():
         return int(port)
-    for one in container.get("ports", ()):
-        if one.get("name") == port:
-            return int(one["containerPort"])
+    for named in container.get("ports", ()):
+        if named.get("name") == port:
+            return named["containerPort"]
     raise ValueError(f"the container has no port named {port}")
 
 
-async def _connect(request: Object, target: Target) -> str:
-    """Open a connection, and close it."""
-    host = request.get("host") or target.address
-    _, writer = await asyncio.open_connection(host, _port(request["port"], target.container))
+async def _tcp_socket(action: TCPSocketAction, target: HandlerTarget) -> str:
+    """Run a `tcpSocket` action: open a connection and close it."""
+    host = action.get("host") or target.pod_ip
+    _, writer = await asyncio.open_connection(host, _resolve_port(action["port"], target.container))
     writer.close()
     return ""
 
 
-async def _get(request: Object, target: Target) -> str:
-    """Send a GET, and judge by the status. Certificates are not checked, as on Kubernetes."""
-    host = request.get("host") or target.address
-    port = _port(request["port"], target.container)
-    context = insecure_tls_context() if request.get("scheme", "HTTP").upper() == "HTTPS" else None
-    fields = {one["name"].lower(): one["value"] for one in request.get("httpHeaders", ())}
-    fields = {"host": f"{host}:{port}", "user-agent": "kube-probe/1.37", "accept": "*/*", **fields}
-    path = quote("/" + request.get("path", "").removeprefix("/"), safe="/?&=%:@+,;!$'()*~#[]")
+async def _http_get(action: HTTPGetAction, target: HandlerTarget) -> str:
+    """Run an `httpGet` action. Like the kubelet, it does not verify certificates."""
+    host = action.get("host") or target.pod_ip
+    port = _resolve_port(action["port"], target.container)
+    context = insecure_tls_context() if action.get("scheme", "HTTP").upper() == "HTTPS" else None
+    headers = {header["name"].lower(): header["value"] for header in action.get("httpHeaders", ())}
+    headers = {
+        "host": f"{host}:{port}",
+        "user-agent": "kube-probe/1.37",
+        "accept": "*/*",
+        **headers,
+    }
+    path = quote("/" + action.get("path", "").removeprefix("/"), safe="/?&=%:@+,;!$'()*~#[]")
     reader, writer = await asyncio.open_connection(host, port, ssl=context, limit=_HEADER_BYTES_MAX)
     try:
-        writer.write(encode_request_head("GET", path, (*fields.items(), ("connection", "close"))))
+        writer.write(encode_request_head("GET", path, (*headers.items(), ("connection", "close"))))
         status = await read_status(reader)
     except (EOFError, MalformedMessage):
         return "the response is not HTTP"
     finally:
         writer.close()
-    return "" if _OK <= status < _REDIRECTS_END else f"HTTP probe failed with statuscode: {status}"
+    return (
+        ""
+        if _SUCCESS_MIN <= status < _ERROR_MIN
+        else f"HTTP probe failed with statuscode: {status}"
+    )
 
 
-async def _ask(request: Object, target: Target) -> str:
-    """Ask the health service of gRPC."""
-    import grpc  # noqa: PLC0415 - few containers have it
+async def _grpc_health(action: GRPCAction, target: HandlerTarget) -> str:
+    """Run a `grpc` action with the gRPC health checking protocol."""
+    import grpc  # noqa: PLC0415 - few containers have gRPC probes
     from grpc_health.v1 import health_pb2, health_pb2_grpc  # noqa: PLC0415
 
-    address = f"{target.address}:{request['port']}"
+    address = f"{target.pod_ip}:{action['port']}"
     async with grpc.aio.insecure_channel(address, (("grpc.enable_http_proxy", 0),)) as channel:
         stub = health_pb2_grpc.HealthStub(channel)
-        wanted = health_pb2.HealthCheckRequest(service=request.get("service") or "")
+        request = health_pb2.HealthCheckRequest(service=action.get("service") or "")
         try:
-            answer = await stub.Check(wanted)  # type: ignore[attr-defined]
+            response = await stub.Check(request)  # type: ignore[attr-defined]
         except grpc.aio.AioRpcError as error:
             return error.details() or error.code().name
-    is_good = answer.status == health_pb2.HealthCheckResponse.SERVING
-    return "" if is_good else "the service is not serving"
+    is_serving = response.status == health_pb2.HealthCheckResponse.SERVING
+    return "" if is_serving else "the service is not serving"
 
 
-_REQUESTS: Final = {"httpGet": _get, "tcpSocket": _connect, "grpc": _ask}
+class LifecycleHooks:
+    """Runs `postStart` and `preStop` hooks, like the kubelet's `lifecycle.HandlerRunner`."""
+
+    def __init__(self, runtime: ContainerRuntime, events: NodeEventRecorder) -> None:
+        self._runtime = runtime
+        self._events = events
+
+    async def post_start(self, pod: Pod, container: Container, container_id: str) -> bool:
+        """Run a container's `postStart` hook, if it has one. Return False if the hook failed."""
+        hook = container.get("lifecycle", {}).get("postStart")
+        if not hook:
+            return True
+        target = self._target(pod, container, container_id)
+        return await self._run(pod, target, hook, None, "FailedPostStartHook")
+
+    async def pre_stop(
+        self, pod: Pod, container: Container, container_id: str, grace_s: float
+    ) -> None:
+        """Run a container's `preStop` hook, for at most the grace period."""
+        target, hook = self._target(pod, container, container_id), container["lifecycle"]["preStop"]
+        await self._run(pod, target, hook, grace_s, "FailedPreStopHook")
+
+    def _target(self, pod: Pod, container: Container, container_id: str) -> HandlerTarget:
+        pod_ip = pod.get("status", {}).get("podIP", "")
+        return HandlerTarget(self._runtime, container_id, pod_ip, container)
+
+    async def _run(
+        self,
+        pod: Pod,
+        target: HandlerTarget,
+        hook: LifecycleHandler,
+        timeout_s: float | None,
+        failure_reason: str,
+    ) -> bool:
+        try:
+            async with asyncio.timeout(timeout_s):
+                if "sleep" in hook:
+                    await asyncio.sleep(hook["sleep"]["seconds"])
+                    return True
+                # The other actions of a hook are those of a probe.
+                failure = await run_handler(cast("Probe", hook), target, timeout_s or _HOOK_S_MAX)
+        except TimeoutError:
+            failure = "it takes longer than the grace period"
+        except DecubeError as error:
+            failure = error.message
+        if failure:
+            name = target.container["name"]
+            self._events.record(pod, failure_reason, failure, container=name, is_warning=True)
+        return not failure

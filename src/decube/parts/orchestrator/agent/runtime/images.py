@@ -1,4 +1,4 @@
-"""Gets the images of containers, as their policies want it."""
+"""Pulls container images according to `imagePullPolicy` and `imagePullSecrets`."""
 
 from __future__ import annotations
 
@@ -12,127 +12,139 @@ import msgspec
 
 from decube.containers.types import RegistryAuth
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.pods.sync import Blocked
+from decube.parts.orchestrator.agent.runtime.state import ContainerStartError
+from decube.parts.orchestrator.model.metadata import namespace_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.events import Events
-    from decube.parts.orchestrator.agent.references import References
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.events import NodeEventRecorder
+    from decube.parts.orchestrator.agent.references import ReferencedObjects
+    from decube.parts.orchestrator.model.api import Container, Pod
 
-_FIRST_S, _LONGEST_S = 10.0, 300.0
+_BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10.0, 300.0
 _DOUBLINGS_MAX: Final = 5
-_REPEATED: Final = re.compile(r'failed to (?:pull and unpack image|resolve reference) "[^"]*": ')
+_REDUNDANT_PREFIX: Final = re.compile(
+    r'failed to (?:pull and unpack image|resolve reference) "[^"]*": '
+)
+"""The prefixes of containerd's errors that only repeat the image name."""
 _DOCKER_HUB: Final = "docker.io"
 
 
-class ImageKeeper:
-    """Fetches images. After a failure, the next try comes later each time."""
+class ImageManager:
+    """Pulls images, with exponential backoff after failures, like the kubelet's `ImageManager`."""
 
     def __init__(
-        self, runtime: ContainerRuntime, references: References, events: Events, clock: Clock
+        self,
+        runtime: ContainerRuntime,
+        references: ReferencedObjects,
+        events: NodeEventRecorder,
+        clock: Clock,
     ) -> None:
         self._runtime = runtime
         self._references = references
         self._events = events
         self._clock = clock
         self._failures: dict[str, dict[str, tuple[int, float, str]]] = {}
-        """By pod and image: another pod can have the right login."""
+        """The count, retry time and message of failed pulls, by pod uid and image.
 
-    def forget(self, uid: str) -> None:
-        """Forget the failures of a pod that is gone."""
+        Another pod may have valid credentials for the same image.
+        """
+
+    def remove_pod(self, uid: str) -> None:
+        """Drop the pull backoff of a removed pod."""
         self._failures.pop(uid, None)
 
-    async def ensure(self, pod: Object, container: Object) -> None:
-        """Have the image of a container. Raises `Blocked`."""
+    async def ensure(self, pod: Pod, container: Container) -> None:
+        """Pull a container's image if its policy requires it. Raises `ContainerStartError`."""
         name, image = container["name"], container["image"]
         policy = container.get("imagePullPolicy", "IfNotPresent")
         is_present = await self._runtime.images.find(image) is not None
         if policy == "Never" and not is_present:
-            text = f'Container image "{image}" is not present with pull policy of Never'
-            self._events.record(pod, "ErrImageNeverPull", text, container=name, is_warning=True)
-            raise Blocked(name, ("ErrImageNeverPull", text), _FIRST_S)
+            message = f'Container image "{image}" is not present with pull policy of Never'
+            self._events.record(pod, "ErrImageNeverPull", message, container=name, is_warning=True)
+            raise ContainerStartError(name, "ErrImageNeverPull", message, _BACKOFF_INITIAL_S)
         if is_present and policy != "Always":
-            text = f'Container image "{image}" already present on machine'
-            self._events.record(pod, "Pulled", text, container=name)
+            message = f'Container image "{image}" already present on machine'
+            self._events.record(pod, "Pulled", message, container=name)
             return
         if policy != "Never":
             await self._pull(pod, name, image)
 
-    async def _pull(self, pod: Object, name: str, image: str) -> None:
-        known = self._failures.setdefault(pod["metadata"]["uid"], {})
-        failures, again_s, fault = known.get(image, (0, 0.0, ""))
-        left_s = again_s - self._clock.monotonic_s()
-        if left_s > 0:
-            text = f'Back-off pulling image "{image}": {fault}'
-            self._events.record(pod, "BackOff", text, container=name)
-            raise Blocked(name, ("ImagePullBackOff", text), left_s)
+    async def _pull(self, pod: Pod, name: str, image: str) -> None:
+        by_image = self._failures.setdefault(uid_of(pod), {})
+        failures, retry_at_s, last_error = by_image.get(image, (0, 0.0, ""))
+        remaining_s = retry_at_s - self._clock.monotonic_s()
+        if remaining_s > 0:
+            message = f'Back-off pulling image "{image}": {last_error}'
+            self._events.record(pod, "BackOff", message, container=name)
+            raise ContainerStartError(name, "ImagePullBackOff", message, remaining_s)
         self._events.record(pod, "Pulling", f'Pulling image "{image}"', container=name)
         try:
-            await self._fetch(pod, image)
+            await self._pull_with_credentials(pod, image)
         except DecubeError as error:
-            pause_s = min(_FIRST_S * 2 ** min(failures, _DOUBLINGS_MAX), _LONGEST_S)
-            reason = _REPEATED.sub("", error.message)
-            known[image] = (failures + 1, self._clock.monotonic_s() + pause_s, reason)
-            text = f'failed to pull image "{image}": {reason}'
-            self._events.record(pod, "Failed", text, container=name, is_warning=True)
-            raise Blocked(name, ("ErrImagePull", text), pause_s) from error
-        known.pop(image, None)
-        text = f'Successfully pulled image "{image}"'
-        self._events.record(pod, "Pulled", text, container=name)
+            backoff_s = min(_BACKOFF_INITIAL_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
+            reason = _REDUNDANT_PREFIX.sub("", error.message)
+            by_image[image] = (failures + 1, self._clock.monotonic_s() + backoff_s, reason)
+            message = f'failed to pull image "{image}": {reason}'
+            self._events.record(pod, "Failed", message, container=name, is_warning=True)
+            raise ContainerStartError(name, "ErrImagePull", message, backoff_s) from error
+        by_image.pop(image, None)
+        message = f'Successfully pulled image "{image}"'
+        self._events.record(pod, "Pulled", message, container=name)
 
-    async def _fetch(self, pod: Object, image: str) -> None:
-        """Fetch an image with one of the logins that the pod has for its registry."""
-        logins: list[RegistryAuth | None] = list(await self._logins(pod, image))
-        for login in logins[:-1]:
+    async def _pull_with_credentials(self, pod: Pod, image: str) -> None:
+        """Pull an image, trying each of the pod's credentials for its registry."""
+        auths: list[RegistryAuth | None] = list(await self._credentials(pod, image))
+        for auth in auths[:-1]:
             try:
-                return await self._runtime.images.pull(image, login)
+                return await self._runtime.images.pull(image, auth)
             except DecubeError:
                 continue
-        return await self._runtime.images.pull(image, logins[-1] if logins else None)
+        return await self._runtime.images.pull(image, auths[-1] if auths else None)
 
-    async def _logins(self, pod: Object, image: str) -> list[RegistryAuth]:
-        found: list[RegistryAuth] = []
+    async def _credentials(self, pod: Pod, image: str) -> list[RegistryAuth]:
+        auths: list[RegistryAuth] = []
         for reference in pod["spec"].get("imagePullSecrets", ()):
-            place = (pod["metadata"]["namespace"], reference["name"])
-            secret = await self._references.source("secret", place, is_optional=True)
-            found += logins_in(secret.get("data") or {}, registry_of(image))
-        return found
+            secret = await self._references.secret(
+                namespace_of(pod), {"name": reference["name"], "optional": True}
+            )
+            auths += _credentials_in(secret.get("data") or {}, _registry_of(image))
+        return auths
 
 
-def registry_of(image: str) -> str:
-    """Return the registry that an image comes from."""
+def _registry_of(image: str) -> str:
+    """Return the registry host of an image reference."""
     first, slash, _ = image.partition("/")
     is_host = slash and ("." in first or ":" in first or first == "localhost")
     return first if is_host else _DOCKER_HUB
 
 
-def logins_in(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
-    """Return the logins for a registry in a Secret, which has a Docker configuration."""
+def _credentials_in(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
+    """Return the credentials for a registry in the Docker configuration of a pull Secret."""
     try:
-        if text := data.get(".dockerconfigjson"):
-            servers = msgspec.json.decode(base64.b64decode(text)).get("auths", {})
-        elif text := data.get(".dockercfg"):
-            servers = msgspec.json.decode(base64.b64decode(text))
+        if encoded := data.get(".dockerconfigjson"):
+            servers = msgspec.json.decode(base64.b64decode(encoded)).get("auths", {})
+        elif encoded := data.get(".dockercfg"):
+            servers = msgspec.json.decode(base64.b64decode(encoded))
         else:
             return []
     except (msgspec.DecodeError, binascii.Error, AttributeError):
         return []
-    found = []
-    for server, login in servers.items():
+    auths = []
+    for server, entry in servers.items():
         host = server.removeprefix("https://").removeprefix("http://").partition("/")[0]
         if _matches(host, registry) or (
             registry == _DOCKER_HUB and host.endswith(f".{_DOCKER_HUB}")
         ):
-            known = {name: str(login.get(name, "")) for name in ("username", "password", "auth")}
-            found.append(RegistryAuth(**known, identity_token=str(login.get("identitytoken", ""))))
-    return found
+            fields = {name: str(entry.get(name, "")) for name in ("username", "password", "auth")}
+            auths.append(RegistryAuth(**fields, identity_token=str(entry.get("identitytoken", ""))))
+    return auths
 
 
 def _matches(pattern: str, registry: str) -> bool:
-    """Return whether a host such as `*.example.com` stands for a registry."""
-    wanted, found = pattern.split("."), registry.split(".")
-    return len(wanted) == len(found) and all(map(fnmatchcase, found, wanted))
+    """Return whether a host pattern such as `*.example.com` matches a registry."""
+    pattern_labels, labels = pattern.split("."), registry.split(".")
+    return len(pattern_labels) == len(labels) and all(map(fnmatchcase, labels, pattern_labels))

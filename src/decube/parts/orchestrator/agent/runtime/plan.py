@@ -1,204 +1,228 @@
-"""What to do next for a pod, as a function of the pod, the runtime and the time.
+"""Plans the next sync of a pod, like the kubelet's `computePodActions`. It does no I/O.
 
-Init containers run one after the other, then the others together. Sidecars are init containers that
-keep running; the next container waits only until they have started. Ephemeral containers, which
-`kubectl debug` adds, start at once, also while others cannot, and never again.
+Init containers run one at a time, then the regular containers together. Sidecars are init
+containers that keep running; the next container waits only until they have started. Ephemeral
+containers start at once, even during initialization, and never restart.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.agent.runtime.state import is_outdated, pause_s, stop_order
-from decube.parts.orchestrator.model.pods import is_sidecar
+from decube.parts.orchestrator.agent.runtime.state import (
+    PodRuntimeState,
+    has_image_changed,
+    restart_backoff_s,
+    stop_order,
+)
+from decube.parts.orchestrator.model.api import Container, Pod
+from decube.parts.orchestrator.model.pods import is_sidecar, is_terminal
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.containers.types import ContainerInstance
-    from decube.parts.orchestrator.agent.runtime.state import Runs
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Container, Pod
 
-_NANO = 10**9
-ENDED = ("Succeeded", "Failed")
+_NS_PER_S: Final = 10**9
 
 
-class StartPod(NamedTuple):
-    """Start the pod itself: its network, without containers."""
+class StartSandbox(NamedTuple):
+    """Create a new sandbox for the pod."""
 
     attempt: int
 
 
-class Start(NamedTuple):
-    """Start a container of the running pod. `after` is its last run."""
+class StartContainer(NamedTuple):
+    """Start a new instance of a container in the ready sandbox, as the successor of `previous`."""
 
-    container: Object
-    after: ContainerInstance | None
+    container: Container
+    previous: ContainerInstance | None
+    target_container_name: str = ""
 
 
-class Stop(NamedTuple):
-    """Stop a container that is broken or not needed any more. A probe can have its own grace."""
+class StopContainer(NamedTuple):
+    """Stop a container instance. `grace_s` is the failed probe's own grace period, if any."""
 
-    run: ContainerInstance
+    instance: ContainerInstance
     reason: str
     grace_s: float | None = None
 
 
-class StopPod(NamedTuple):
-    """Free the network of a pod that has ended."""
+class StopSandbox(NamedTuple):
+    """Stop the sandbox of a finished pod, which releases its IP."""
 
     sandbox_id: str
 
 
-Step = StartPod | Start | Stop | StopPod
+PodAction = StartSandbox | StartContainer | StopContainer | StopSandbox
 
 
-class Plan(NamedTuple):
-    """Steps that can be done at once, and after how many seconds to plan again anyway.
+class SyncPlan(NamedTuple):
+    """The actions for one sync of a pod. `backing_off` are instances in `CrashLoopBackOff`."""
 
-    `paused` are runs that have ended too often to start again now.
-    """
-
-    steps: list[Step]
-    again_s: float | None = None
-    paused: tuple[ContainerInstance, ...] = ()
+    actions: list[PodAction]
+    requeue_after_s: float | None = None
+    backing_off: tuple[ContainerInstance, ...] = ()
 
 
-class Health(NamedTuple):
-    """What probes say of a run. `fault` is why it must be stopped."""
+class ProbeResult(NamedTuple):
+    """The result of a container's startup and liveness probes. With a `failure` it must stop."""
 
     has_started: bool = True
-    fault: str = ""
+    failure: str = ""
     grace_s: float | None = None
 
 
-def plan(pod: Object, runs: Runs, health: Callable[[str], Health], now_ns: int) -> Plan:
-    """Return the next steps for a pod that is to run. `health` gets the id of a run."""
-    running = runs.pod
-    if has_ended(pod, runs):
-        return _end(pod, runs)
-    if running is None:
-        if left := [run for run in runs.containers if run.state == "running"]:
-            return Plan([Stop(run, "has lost the network of its pod") for run in left])
-        return Plan([StartPod(max((one.attempt + 1 for one in runs.pods), default=0))])
-    planner = _Planner(pod, runs, running.id, health, now_ns)
-    for container in pod["spec"].get("ephemeralContainers", ()):
-        run = runs.latest(container["name"])
-        if run is None or run.state == "created":
-            planner.steps.append(Start(container, run))
-    if planner.begin():
+def plan_sync(
+    pod: Pod, state: PodRuntimeState, probe_result: Callable[[str], ProbeResult], now_ns: int
+) -> SyncPlan:
+    """Plan the next actions for a pod that is not terminating."""
+    sandbox = state.ready_sandbox
+    if is_finished(pod, state):
+        return _plan_shutdown(pod, state)
+    if sandbox is None:
+        return _plan_new_sandbox(state)
+    planner = _ContainerPlanner(pod, state, sandbox.id, probe_result, now_ns)
+    for ephemeral in pod["spec"].get("ephemeralContainers", ()):
+        instance = state.latest(ephemeral["name"])
+        if instance is None or instance.state == "created":
+            target = ephemeral.get("targetContainerName", "")
+            planner.actions.append(StartContainer(ephemeral, instance, target))
+    if planner.plan_init_containers():
         policy = pod["spec"].get("restartPolicy", "Always")
         for container in pod["spec"]["containers"]:
-            if not _is_over(container, policy, runs):  # also in a former attempt of the pod
-                planner.keep(container, policy)
-    return Plan(planner.steps, planner.again_s, tuple(planner.paused))
+            if not _has_exited_permanently(container, policy, state):  # in any of the sandboxes
+                planner.plan_container(container, policy)
+    return SyncPlan(planner.actions, planner.requeue_after_s, tuple(planner.backing_off))
 
 
-def _end(pod: Object, runs: Runs) -> Plan:
-    """Stop what still runs, sidecars one after the other at last, and then the pod."""
-    together, sidecars = stop_order(pod, runs)
-    if found := together or sidecars[:1]:
-        return Plan([Stop(run, "is not needed any more") for run in found])
-    return Plan([StopPod(one.id) for one in runs.pods if one.is_ready])
+def _plan_new_sandbox(state: PodRuntimeState) -> SyncPlan:
+    """Stop the containers of a dead sandbox first, and create the next sandbox after that."""
+    if running := [instance for instance in state.containers if instance.state == "running"]:
+        reason = "has lost the network of its pod"
+        return SyncPlan([StopContainer(instance, reason) for instance in running])
+    attempt = max((sandbox.attempt + 1 for sandbox in state.sandboxes), default=0)
+    return SyncPlan([StartSandbox(attempt)])
 
 
-class _Planner:
-    """Collects the steps for one pod."""
+def _plan_shutdown(pod: Pod, state: PodRuntimeState) -> SyncPlan:
+    """Stop a finished pod's containers, then its sidecars one at a time, then its sandbox."""
+    containers, sidecars = stop_order(pod, state)
+    if running := containers or sidecars[:1]:
+        return SyncPlan([StopContainer(instance, "is not needed any more") for instance in running])
+    return SyncPlan([StopSandbox(sandbox.id) for sandbox in state.sandboxes if sandbox.is_ready])
+
+
+class _ContainerPlanner:
+    """Collects the actions for the containers of a pod with a ready sandbox."""
 
     def __init__(
-        self, pod: Object, runs: Runs, sandbox_id: str, health: Callable[[str], Health], now_ns: int
+        self,
+        pod: Pod,
+        state: PodRuntimeState,
+        sandbox_id: str,
+        probe_result: Callable[[str], ProbeResult],
+        now_ns: int,
     ) -> None:
-        self.steps: list[Step] = []
-        self.again_s: float | None = None
-        self.paused: list[ContainerInstance] = []
+        self.actions: list[PodAction] = []
+        self.requeue_after_s: float | None = None
+        self.backing_off: list[ContainerInstance] = []
         self._pod = pod
-        self._runs = runs
-        self._pod_id = sandbox_id
-        self._health = health
+        self._state = state
+        self._sandbox_id = sandbox_id
+        self._probe_result = probe_result
         self._now_ns = now_ns
 
-    def begin(self) -> bool:
-        """Run the init containers. Return whether the others can start."""
+    def plan_init_containers(self) -> bool:
+        """Plan init containers and sidecars. Return whether the regular containers can start."""
         spec = self._pod["spec"]
-        names = [container["name"] for container in spec["containers"]]
-        is_past = any(self._runs.latest(name, sandbox_id=self._pod_id) for name in names)
+        is_initialized = any(map(self._latest_in_sandbox, spec["containers"]))
         for container in spec.get("initContainers", ()):
             if is_sidecar(container):
-                if not self.keep(container, "Always") and not is_past:
+                if not self.plan_container(container, "Always") and not is_initialized:
                     return False
                 continue
-            run = self._runs.latest(container["name"], sandbox_id=self._pod_id)
-            if is_past or (run is not None and run.state == "exited" and not run.exit_code):
+            instance = self._latest_in_sandbox(container)
+            has_succeeded = instance and instance.state == "exited" and not instance.exit_code
+            if is_initialized or has_succeeded:
                 continue
-            # One that may not be repeated has ended the pod already.
-            self.keep(container, "OnFailure")
+            # If it had failed and could not restart, the pod would be finished already.
+            self.plan_container(container, "OnFailure")
             return False
         return True
 
-    def keep(self, container: Object, policy: str) -> bool:
-        """Keep a container running as long as its policy wants. Return whether it has started."""
-        run = self._runs.latest(container["name"], sandbox_id=self._pod_id)
-        if run is None or run.state == "created":
-            self.steps.append(Start(container, self._runs.latest(container["name"])))
+    def plan_container(self, container: Container, policy: str) -> bool:
+        """Plan to start, restart or stop a container. Return whether it is `started`."""
+        instance = self._latest_in_sandbox(container)
+        if instance is None or instance.state == "created":
+            self.actions.append(StartContainer(container, self._state.latest(container["name"])))
             return False
-        if run.state == "running":
-            health = self._health(run.id)
-            if health.fault:
-                self.steps.append(Stop(run, health.fault, health.grace_s))
-            elif is_outdated(container, run):
-                self.steps.append(Stop(run, "has another image now"))
-            return health.has_started
-        if is_outdated(container, run):
-            self.steps.append(Start(container, run))
-        elif _is_repeated(container, policy, run):
-            elapsed_s = (self._now_ns - run.finished_ns) / _NANO
-            left_s = pause_s(run) - elapsed_s
-            if left_s > 0 and elapsed_s >= 0:  # Otherwise the clock was set back.
-                self.again_s = min(left_s, self.again_s or left_s)
-                self.paused.append(run)
+        if instance.state == "running":
+            result = self._probe_result(instance.id)
+            if result.failure:
+                self.actions.append(StopContainer(instance, result.failure, result.grace_s))
+            elif has_image_changed(container, instance):
+                self.actions.append(StopContainer(instance, "has another image now"))
+            return result.has_started
+        if has_image_changed(container, instance):
+            self.actions.append(StartContainer(container, instance))
+        elif _should_restart(container, policy, instance):
+            elapsed_s = (self._now_ns - instance.finished_ns) / _NS_PER_S
+            remaining_s = restart_backoff_s(instance) - elapsed_s
+            if remaining_s > 0 and elapsed_s >= 0:  # Otherwise the clock was set back.
+                self.requeue_after_s = min(remaining_s, self.requeue_after_s or remaining_s)
+                self.backing_off.append(instance)
             else:
-                self.steps.append(Start(container, run))
+                self.actions.append(StartContainer(container, instance))
         return False
 
+    def _latest_in_sandbox(self, container: Container) -> ContainerInstance | None:
+        return self._state.latest(container["name"], sandbox_id=self._sandbox_id)
 
-def _is_repeated(container: Object, policy: str, run: ContainerInstance) -> bool:
-    """Return whether a container that has ended starts again. `policy` is that of its pod."""
+
+def _should_restart(container: Container, pod_policy: str, instance: ContainerInstance) -> bool:
+    """Return whether `restartPolicyRules` or `restartPolicy` restart an exited container."""
     for rule in container.get("restartPolicyRules", ()):
         codes = rule.get("exitCodes", {})
-        if (run.exit_code in codes.get("values", ())) == (codes.get("operator") == "In"):
+        if (instance.exit_code in codes.get("values", ())) == (codes.get("operator") == "In"):
             return True
-    policy = container.get("restartPolicy", policy)
-    return policy == "Always" or (policy == "OnFailure" and run.exit_code != 0)
+    policy = container.get("restartPolicy", pod_policy)
+    return policy == "Always" or (policy == "OnFailure" and instance.exit_code != 0)
 
 
-def _is_over(container: Object, policy: str, runs: Runs) -> bool:
-    """Return whether a container has ended for good."""
-    run = runs.latest(container["name"])
-    if run is None or run.state != "exited":
+def _has_exited_permanently(container: Container, policy: str, state: PodRuntimeState) -> bool:
+    """Return whether a container has exited and will not restart."""
+    instance = state.latest(container["name"])
+    if instance is None or instance.state != "exited":
         return False
-    return not (_is_repeated(container, policy, run) or is_outdated(container, run))
+    return not (
+        _should_restart(container, policy, instance) or has_image_changed(container, instance)
+    )
 
 
-def has_ended(pod: Object, runs: Runs) -> bool:
-    """Return whether a pod has done its work, or has failed for good."""
+def is_finished(pod: Pod, state: PodRuntimeState) -> bool:
+    """Return whether a pod's phase is terminal, or its exited containers make it terminal."""
+    if is_terminal(pod):
+        return True  # An eviction sets the phase while containers still run.
     spec = pod["spec"]
-    if pod.get("status", {}).get("phase") in ENDED:
-        return True  # also when somebody else has said so, to free a full node
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
-        run = runs.latest(container["name"])
-        if run is not None and run.exit_code and _is_over(container, policy, runs):
+        instance = state.latest(container["name"])
+        if instance and instance.exit_code and _has_exited_permanently(container, policy, state):
             return True
-    return all(_is_over(container, policy, runs) for container in spec["containers"])
+    return all(
+        _has_exited_permanently(container, policy, state) for container in spec["containers"]
+    )
 
 
-def is_lost(pod: Object, runs: Runs) -> bool:
-    """Return whether a pod that must run only once has started, but the runtime lacks it.
+def is_lost(pod: Pod, state: PodRuntimeState) -> bool:
+    """Return whether a pod with `restartPolicy: Never` has started, but has no sandbox here.
 
-    A restore brings back such a status, although the pod has ended and was removed since.
+    Restoring a backup brings back such a status for a pod that has since finished and been removed.
     """
-    status = pod.get("status", {})
-    if runs.pods or pod["spec"].get("restartPolicy") != "Never" or status.get("phase") in ENDED:
+    if state.sandboxes or pod["spec"].get("restartPolicy") != "Never" or is_terminal(pod):
         return False
-    states = (container.get("state", {}) for container in status.get("containerStatuses", ()))
-    return any("running" in state or "terminated" in state for state in states)
+    statuses = pod.get("status", {}).get("containerStatuses", ())
+    reported = (status.get("state", {}) for status in statuses)
+    return any("running" in current or "terminated" in current for current in reported)

@@ -1,45 +1,48 @@
-"""Probes: whether a container has started, takes requests, and still works.
+"""Runs startup, liveness and readiness probes, like the kubelet's `prober.Manager`.
 
-Each probe of a running container is a task. Until the startup probe has succeeded, the others wait.
+Each probe of a running container is a task. Liveness and readiness probes wait until the startup
+probe has succeeded.
 """
 
 from __future__ import annotations
 
 import asyncio
-import random  # noqa: TID251 - spreads probes that began together
+import random  # noqa: TID251 - jitter for probes that started together
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.orchestrator.agent.runtime.cri_config import expand
-from decube.parts.orchestrator.agent.runtime.handlers import Target, check
-from decube.parts.orchestrator.agent.runtime.plan import Health
+from decube.parts.orchestrator.agent.runtime.environment import expand_variables
+from decube.parts.orchestrator.agent.runtime.handlers import HandlerTarget, run_handler
+from decube.parts.orchestrator.agent.runtime.plan import ProbeResult
+from decube.parts.orchestrator.model.api import Container, Pod
+from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.containers.client import ContainerRuntime
-    from decube.containers.types import ContainerInstance
-    from decube.parts.orchestrator.agent.events import Events
-    from decube.parts.orchestrator.agent.runtime.state import Runs
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.events import NodeEventRecorder
+    from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
+    from decube.parts.orchestrator.model.api import Container, ContainerStatus, Pod, Probe
 
-_KINDS: Final = {
-    "startupProbe": "Startup",
-    "livenessProbe": "Liveness",
-    "readinessProbe": "Readiness",
-}
+_STARTUP: Final = "Startup"
+_LIVENESS: Final = "Liveness"
+_READINESS: Final = "Readiness"
 
 
-class _Watched:
-    """What the probes of a run say until now. `status` is what a former agent wrote about it."""
+class _ProbedContainer:
+    """The probe results of one container instance.
 
-    def __init__(self, uid: str, container: Object, status: Object) -> None:
-        self.uid = uid
+    They start from its `status`, so that a restart of the agent does not make the pod unready.
+    """
+
+    def __init__(self, pod_uid: str, container: Container, status: ContainerStatus) -> None:
+        self.pod_uid = pod_uid
         self.started = asyncio.Event()
         if status.get("started") or not container.get("startupProbe"):
             self.started.set()
         self.is_ready = bool(status.get("ready")) or not container.get("readinessProbe")
-        self.fault = ""
+        self.failure = ""
         self.grace_s: float | None = None
         self.tasks: list[asyncio.Task[None]] = []
 
@@ -48,132 +51,146 @@ class _Watched:
         return self.started.is_set()
 
 
-class Probes:
-    """The probes of a node. `changed` gets the uid of a pod when a probe changes its mind."""
+class Prober:
+    """Probes all containers of a node, and calls `on_change` with a pod's uid on a new result."""
 
     def __init__(
-        self, runtime: ContainerRuntime, events: Events, changed: Callable[[str], None]
+        self, runtime: ContainerRuntime, events: NodeEventRecorder, on_change: Callable[[str], None]
     ) -> None:
         self._runtime = runtime
         self._events = events
-        self._changed = changed
-        self._watched: dict[str, _Watched] = {}
+        self._on_change = on_change
+        self._containers: dict[str, _ProbedContainer] = {}
 
-    def health(self, run_id: str) -> Health:
-        """Return what probes say about a run."""
-        found = self._watched.get(run_id)
-        if found is None:
-            return Health()
-        return Health(found.has_started, found.fault, found.grace_s)
+    def result(self, container_id: str) -> ProbeResult:
+        """Return the result of a container's startup and liveness probes."""
+        probed = self._containers.get(container_id)
+        if probed is None:
+            return ProbeResult()
+        return ProbeResult(probed.has_started, probed.failure, probed.grace_s)
 
-    def judged(
-        self, pod: Object, runs: Runs, address: str
+    def update_pod(
+        self, pod: Pod, state: PodRuntimeState, pod_ip: str
     ) -> tuple[frozenset[str], frozenset[str]]:
-        """Return the ids of the runs that have started, and of those that are ready.
+        """Probe exactly the running containers of a pod. Return the started and the ready ids."""
+        uid, spec = uid_of(pod), pod["spec"]
+        running: dict[str, Container] = {}
+        for container in (*spec.get("initContainers", ()), *spec["containers"]):
+            instance = state.latest(container["name"])
+            if instance is not None and instance.state == "running":
+                running[instance.id] = container
+        for container_id, probed in list(self._containers.items()):
+            if probed.pod_uid == uid and container_id not in running:
+                self._stop_probes(container_id)
+        for container_id, container in running.items():
+            if container_id not in self._containers:
+                self._start_probes(
+                    pod, HandlerTarget(self._runtime, container_id, pod_ip, container)
+                )
+        started = frozenset(id_ for id_ in running if self._containers[id_].has_started)
+        return started, frozenset(id_ for id_ in started if self._containers[id_].is_ready)
 
-        Begins the probes of new runs, and ends those of others.
-        """
-        uid, spec = pod["metadata"]["uid"], pod["spec"]
-        containers = (*spec.get("initContainers", ()), *spec["containers"])
-        running: dict[str, tuple[Object, ContainerInstance]] = {}
-        for container in containers:
-            run = runs.latest(container["name"])
-            if run is not None and run.state == "running":
-                running[run.id] = (container, run)
-        for run_id, found in list(self._watched.items()):
-            if found.uid == uid and run_id not in running:
-                self._end(run_id)
-        for run_id, (container, _) in running.items():
-            if run_id not in self._watched:
-                self._begin(pod, container, Target(self._runtime, run_id, address, container))
-        started = frozenset(one for one in running if self._watched[one].has_started)
-        return started, frozenset(one for one in started if self._watched[one].is_ready)
-
-    def forget(self, uid: str) -> None:
-        """End the probes of a pod."""
-        for run_id, found in list(self._watched.items()):
-            if found.uid == uid:
-                self._end(run_id)
+    def remove_pod(self, uid: str) -> None:
+        """Stop the probes of a pod."""
+        for container_id, probed in list(self._containers.items()):
+            if probed.pod_uid == uid:
+                self._stop_probes(container_id)
 
     def close(self) -> None:
-        """End all probes."""
-        for run_id in list(self._watched):
-            self._end(run_id)
+        """Stop all probes."""
+        for container_id in list(self._containers):
+            self._stop_probes(container_id)
 
-    def _end(self, run_id: str) -> None:
-        for task in self._watched.pop(run_id).tasks:
+    def _stop_probes(self, container_id: str) -> None:
+        for task in self._containers.pop(container_id).tasks:
             task.cancel()
 
-    def _begin(self, pod: Object, container: Object, target: Target) -> None:
-        found = _Watched(pod["metadata"]["uid"], container, _status_of(pod, target.container_id))
-        self._watched[target.container_id] = found
-        for kind in _KINDS:
-            if (probe := container.get(kind)) and not (
-                kind == "startupProbe" and found.has_started
-            ):
-                work = self._repeat(pod, found, kind, _with_variables(probe, container), target)
-                name = f"probe-{container['name']}"
-                found.tasks.append(asyncio.create_task(work, name=name))
+    def _start_probes(self, pod: Pod, target: HandlerTarget) -> None:
+        container = target.container
+        probed = _ProbedContainer(
+            uid_of(pod), container, _reported_status(pod, target.container_id)
+        )
+        self._containers[target.container_id] = probed
+        probes = {
+            _STARTUP: None if probed.has_started else container.get("startupProbe"),
+            _LIVENESS: container.get("livenessProbe"),
+            _READINESS: container.get("readinessProbe"),
+        }
+        for probe_type, probe in probes.items():
+            if probe:
+                loop = self._probe_loop(
+                    pod, probed, probe_type, _expanded(probe, container), target
+                )
+                probed.tasks.append(asyncio.create_task(loop, name=f"probe-{container['name']}"))
 
-    async def _repeat(
-        self, pod: Object, found: _Watched, kind: str, probe: Object, target: Target
+    async def _probe_loop(
+        self,
+        pod: Pod,
+        probed: _ProbedContainer,
+        probe_type: str,
+        probe: Probe,
+        target: HandlerTarget,
     ) -> None:
-        """Probe until the run ends. A startup probe ends with its first success."""
+        """Probe every `periodSeconds` until cancelled. A startup probe returns on success."""
         period_s = probe.get("periodSeconds", 10)
         await asyncio.sleep(probe.get("initialDelaySeconds", 0))
-        if kind != "startupProbe":
-            await found.started.wait()
+        if probe_type != _STARTUP:
+            await probed.started.wait()
         successes = failures = 0
         while True:
-            fault = await self._check(pod, kind, probe, target)
-            if fault is not None:
-                successes, failures = (0, failures + 1) if fault else (successes + 1, 0)
+            failure = await self._probe(pod, probe_type, probe, target)
+            if failure is not None:
+                successes, failures = (0, failures + 1) if failure else (successes + 1, 0)
             if successes >= probe.get("successThreshold", 1):
-                self._judge(found, kind, fault="")
-                if kind == "startupProbe":
+                self._set_result(probed, probe_type, failure="")
+                if probe_type == _STARTUP:
                     return
             elif failures >= probe.get("failureThreshold", 3):
-                if kind != "readinessProbe":
-                    found.grace_s = probe.get("terminationGracePeriodSeconds")
-                self._judge(found, kind, fault=f"failed {_KINDS[kind].lower()} probe")
+                if probe_type != _READINESS:
+                    probed.grace_s = probe.get("terminationGracePeriodSeconds")
+                self._set_result(probed, probe_type, failure=f"failed {probe_type.lower()} probe")
             await asyncio.sleep(period_s * random.uniform(0.95, 1.0))  # noqa: S311 - no secret
 
-    async def _check(self, pod: Object, kind: str, probe: Object, target: Target) -> str | None:
-        """Return what is wrong with a container, "" if nothing, None if the runtime is away."""
+    async def _probe(
+        self, pod: Pod, probe_type: str, probe: Probe, target: HandlerTarget
+    ) -> str | None:
+        """Probe once. Return the failure message, "" on success, None if the runtime is down."""
         try:
-            fault = await check(probe, target, probe.get("timeoutSeconds", 1))
+            failure = await run_handler(probe, target, probe.get("timeoutSeconds", 1))
         except Unavailable:
             return None
         except DecubeError as error:
-            fault = error.message
-        if fault:
-            text, name = f"{_KINDS[kind]} probe failed: {fault}", target.container["name"]
-            self._events.record(pod, "Unhealthy", text, container=name, is_warning=True)
-        return fault
+            failure = error.message
+        if failure:
+            message, name = f"{probe_type} probe failed: {failure}", target.container["name"]
+            self._events.record(pod, "Unhealthy", message, container=name, is_warning=True)
+        return failure
 
-    def _judge(self, found: _Watched, kind: str, fault: str) -> None:
-        before = (found.has_started, found.is_ready, found.fault)
-        if kind == "readinessProbe":
-            found.is_ready = not fault
-        elif fault:
-            found.fault = fault
-        elif kind == "startupProbe":
-            found.started.set()
-        if before != (found.has_started, found.is_ready, found.fault):
-            self._changed(found.uid)
+    def _set_result(self, probed: _ProbedContainer, probe_type: str, failure: str) -> None:
+        old = (probed.has_started, probed.is_ready, probed.failure)
+        if probe_type == _READINESS:
+            probed.is_ready = not failure
+        elif failure:
+            probed.failure = failure
+        elif probe_type == _STARTUP:
+            probed.started.set()
+        if old != (probed.has_started, probed.is_ready, probed.failure):
+            self._on_change(probed.pod_uid)
 
 
-def _status_of(pod: Object, run_id: str) -> Object:
-    """Return what the status of a pod says about a run, {} if nothing."""
+def _reported_status(pod: Pod, container_id: str) -> ContainerStatus:
+    """Return the entry for a container id in a pod's status, or {}."""
     status = pod.get("status", {})
-    known = (*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ()))
-    return next((one for one in known if one.get("containerID", "").endswith(f"/{run_id}")), {})
+    for entry in [*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ())]:
+        if entry.get("containerID", "").endswith(f"/{container_id}"):
+            return entry
+    return {}
 
 
-def _with_variables(probe: Object, container: Object) -> Object:
-    """Replace `$(NAME)` in a command by the variables whose values the pod itself has."""
+def _expanded(probe: Probe, container: Container) -> Probe:
+    """Expand `$(NAME)` in an exec probe, like `ExpandContainerCommandOnlyStatic`."""
     if "exec" not in probe:
         return probe
-    values = {one["name"]: one["value"] for one in container.get("env", ()) if "value" in one}
-    command = [expand(word, values) for word in probe["exec"].get("command", ())]
+    values = {env["name"]: env["value"] for env in container.get("env", ()) if "value" in env}
+    command = [expand_variables(word, values) for word in probe["exec"].get("command", ())]
     return {**probe, "exec": {"command": command}}

@@ -1,74 +1,106 @@
-"""What the runtime has of a pod: each start of the pod and of its containers."""
+"""The state of a pod in the container runtime: its sandboxes and container instances.
+
+The runtime is the only record of restarts. The count for the crash loop backoff is an annotation of
+each instance, so it survives a restart of the agent.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.parts.orchestrator.model.api import Container, Pod
 from decube.parts.orchestrator.model.pods import is_sidecar
 
 if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance, Sandbox
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Container, Pod
 
-FAILURES: Final = "agent.decube.io/failures"
-"""The annotation of a container: how often it has ended in a row before this start."""
-IMAGE: Final = "agent.decube.io/image"
-"""The annotation of a container: the image as its pod named it at this start."""
-_STEADY_NS: Final = 600 * 10**9
-"""After this time, a container starts at once again when it ends."""
-_FIRST_S, _LONGEST_S = 10, 300
+FAILURES_ANNOTATION: Final = "agent.decube.io/failures"
+"""On a container instance: how many instances in a row had exited before it started."""
+IMAGE_ANNOTATION: Final = "agent.decube.io/image"
+"""On a container instance: the `image` in the pod spec when it started."""
+_BACKOFF_RESET_NS: Final = 600 * 10**9
+"""An instance that runs this long resets the crash loop backoff."""
+_BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10, 300
 
 
-class Runs(NamedTuple):
-    """All runs of one pod, which the runtime still has."""
+class PodRuntimeState(NamedTuple):
+    """All sandboxes and container instances of a pod, like `kubecontainer.PodStatus`."""
 
-    pods: list[Sandbox]
+    sandboxes: list[Sandbox]
     containers: list[ContainerInstance]
 
     @property
-    def pod(self) -> Sandbox | None:
-        """The running pod, with its network."""
-        ready = [pod for pod in self.pods if pod.is_ready]
-        return max(ready, key=lambda pod: pod.attempt, default=None)
+    def ready_sandbox(self) -> Sandbox | None:
+        """The newest sandbox that is ready."""
+        ready = [sandbox for sandbox in self.sandboxes if sandbox.is_ready]
+        return max(ready, key=lambda sandbox: sandbox.attempt, default=None)
 
     def latest(self, name: str, *, sandbox_id: str = "") -> ContainerInstance | None:
-        """Return the last run of a container, also one of a former attempt of the pod."""
-        found = (
-            run
-            for run in self.containers
-            if run.name == name and sandbox_id in ("", run.sandbox_id)
+        """Return the newest instance of a container, in one sandbox or else in any."""
+        instances = (
+            instance
+            for instance in self.containers
+            if instance.name == name and sandbox_id in ("", instance.sandbox_id)
         )
-        return max(found, key=lambda run: run.attempt, default=None)
+        return max(instances, key=lambda instance: instance.attempt, default=None)
 
-    def before(self, run: ContainerInstance) -> ContainerInstance | None:
-        """Return the run before another one."""
-        found = (one for one in self.containers if one.name == run.name)
-        earlier = (one for one in found if one.attempt < run.attempt)
-        return max(earlier, key=lambda one: one.attempt, default=None)
+    def previous(self, current: ContainerInstance) -> ContainerInstance | None:
+        """Return the previous instance of a container, for `lastState` and `logs --previous`."""
+        older = (
+            instance
+            for instance in self.containers
+            if instance.name == current.name and instance.attempt < current.attempt
+        )
+        return max(older, key=lambda instance: instance.attempt, default=None)
 
 
-def failures_of(run: ContainerInstance) -> int:
-    """Return how often a container has ended in a row, with this run."""
-    # One that could not start has no such time.
-    if run.started_ns and run.finished_ns - run.started_ns >= _STEADY_NS:
+class WaitingReason(NamedTuple):
+    """Why a container is not running: the `state.waiting` of its status."""
+
+    reason: str
+    message: str
+
+
+class ContainerStartError(Exception):
+    """A container cannot start now. Its status shows `waiting` until a retry succeeds."""
+
+    def __init__(self, container: str, reason: str, message: str, retry_after_s: float) -> None:
+        super().__init__(reason, message)
+        self.container = container
+        self.waiting = WaitingReason(reason, message)
+        self.retry_after_s = retry_after_s
+
+
+def consecutive_failures(instance: ContainerInstance) -> int:
+    """Return how many instances of a container have exited in a row, including this instance."""
+    # An instance that failed to start has no `started_ns`.
+    if instance.started_ns and instance.finished_ns - instance.started_ns >= _BACKOFF_RESET_NS:
         return 1
-    return int(run.annotations.get(FAILURES, "0")) + 1
+    return int(instance.annotations.get(FAILURES_ANNOTATION, "0")) + 1
 
 
-def pause_s(run: ContainerInstance) -> int:
-    """Return how long a container that has ended pauses before it starts again."""
-    failures = failures_of(run)
-    return 0 if failures <= 1 else min(_FIRST_S * 2 ** (failures - 2), _LONGEST_S)
+def restart_backoff_s(instance: ContainerInstance) -> int:
+    """Return the `CrashLoopBackOff` delay after an instance has exited: 0, 10, 20 ... 300 s."""
+    failures = consecutive_failures(instance)
+    return 0 if failures <= 1 else min(_BACKOFF_INITIAL_S * 2 ** (failures - 2), _BACKOFF_MAX_S)
 
 
-def is_outdated(container: Object, run: ContainerInstance) -> bool:
-    """Return whether the pod names another image than the one with which a run began."""
-    return IMAGE in run.annotations and run.annotations[IMAGE] != container["image"]
+def has_image_changed(container: Container, instance: ContainerInstance) -> bool:
+    """Return whether the container's `image` was changed after the instance started."""
+    image = instance.annotations.get(IMAGE_ANNOTATION)
+    return image is not None and image != container["image"]
 
 
-def stop_order(pod: Object, runs: Runs) -> tuple[list[ContainerInstance], list[ContainerInstance]]:
-    """Return the running containers that stop together, and the sidecars that follow in order."""
-    running = {run.name: run for run in runs.containers if run.state == "running"}
-    names = [one["name"] for one in pod["spec"].get("initContainers", ()) if is_sidecar(one)]
-    last = [running.pop(name) for name in reversed(names) if name in running]
-    return list(running.values()), last
+def stop_order(
+    pod: Pod, state: PodRuntimeState
+) -> tuple[list[ContainerInstance], list[ContainerInstance]]:
+    """Return the running containers that stop in parallel, and then the sidecars in stop order."""
+    running = {
+        instance.name: instance for instance in state.containers if instance.state == "running"
+    }
+    names = [
+        sidecar["name"] for sidecar in filter(is_sidecar, pod["spec"].get("initContainers", ()))
+    ]
+    sidecars = [running.pop(name) for name in reversed(names) if name in running]
+    return list(running.values()), sidecars

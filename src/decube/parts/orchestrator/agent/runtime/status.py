@@ -1,79 +1,40 @@
-"""The status of a pod, as a function of the pod and what the runtime has of it."""
+"""Computes a pod's status from its runtime state, like the kubelet's `generateAPIPodStatus`."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.agent.runtime.plan import ENDED, has_ended
-from decube.parts.orchestrator.agent.runtime.state import pause_s
+from decube.parts.orchestrator.agent.runtime.plan import is_finished
+from decube.parts.orchestrator.agent.runtime.state import (
+    PodRuntimeState,
+    WaitingReason,
+    restart_backoff_s,
+)
+from decube.parts.orchestrator.model.api import Container, Pod
 from decube.parts.orchestrator.model.conditions import with_condition
-from decube.parts.orchestrator.model.pods import is_sidecar
+from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar, is_terminal, phase_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.containers.types import ContainerInstance
-    from decube.parts.orchestrator.agent.runtime.state import Runs
-    from decube.parts.orchestrator.model.metadata import Object
-
-_NANO: Final = 10**9
-_LOST: Final = 137
-"""The exit code of a container whose end nobody saw."""
-Reason = tuple[str, str]
-"""A short name and a text."""
-
-
-class Seen(NamedTuple):
-    """What an agent knows about a pod besides its runs.
-
-    `waits` says why containers do not start, by name. `ready` has the ids of runs whose probes say
-    so, and `started` those that have started completely. `runtime` begins the ids of containers.
-    With `is_last` the pod was deleted and has stopped, so that its phase is final.
-    """
-
-    host: str
-    addresses: list[str]
-    waits: Mapping[str, Reason]
-    started: frozenset[str]
-    ready: frozenset[str]
-    runtime: str = "containerd"
-    is_last: bool = False
-
-
-def status_of(pod: Object, runs: Runs, seen: Seen, now: datetime) -> dict[str, Any]:
-    """Return the new status of a pod."""
-    spec, before = pod["spec"], pod.get("status", {})
-    inits = [_init(one, runs, seen) for one in spec.get("initContainers", ())]
-    usual = "PodInitializing" if inits else "ContainerCreating"
-    mains = [_container(one, runs, seen, usual) for one in spec["containers"]]
-    are_begun = any(runs.latest(one["name"]) for one in spec["containers"]) or all(
-        status["started"] if is_sidecar(one) else status["ready"]
-        for one, status in zip(spec.get("initContainers", ()), inits, strict=True)
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        ContainerState,
+        ContainerStateTerminated,
+        ContainerStatus,
+        Pod,
+        PodCondition,
+        PodStatus,
     )
-    status = {name: before[name] for name in _KEPT if name in before}
-    status |= {
-        "phase": _phase(pod, runs, mains, is_last=seen.is_last),
-        "hostIP": seen.host,
-        "hostIPs": [{"ip": seen.host}],
-        "containerStatuses": mains,
-        "observedGeneration": pod["metadata"].get("generation", 0),
-    }
-    if ephemeral := [_ephemeral(one, runs, seen) for one in spec.get("ephemeralContainers", ())]:
-        status["ephemeralContainerStatuses"] = ephemeral
-    status.setdefault("startTime", rfc3339(now))
-    if inits:
-        status["initContainerStatuses"] = inits
-    if addresses := [seen.host] if spec.get("hostNetwork") else seen.addresses:
-        status |= {"podIP": addresses[0], "podIPs": [{"ip": one} for one in addresses]}
-    elif "podIP" in before:
-        status |= {name: before[name] for name in ("podIP", "podIPs")}
-    status["conditions"] = _conditions(pod, status, rfc3339(now), are_begun=are_begun)
-    return status
 
-
-_KEPT: Final = (
+_NS_PER_S: Final = 10**9
+_UNKNOWN_EXIT_CODE: Final = 137
+_CONTAINER_ID_SCHEME: Final = "containerd://"
+_PRESERVED_FIELDS: Final = (
     "startTime",
     "qosClass",
     "conditions",
@@ -82,148 +43,221 @@ _KEPT: Final = (
     "reason",
     "message",
 )
-"""What others have written into the status."""
+"""The fields that are copied from the old status, because they are set once or by others."""
 
 
-def _phase(pod: Object, runs: Runs, mains: list[dict[str, Any]], *, is_last: bool) -> str:
-    before: str = pod.get("status", {}).get("phase", "")
-    if before in ENDED:
-        return before
-    if is_last or has_ended(pod, runs):
-        names = [one["name"] for one in pod["spec"]["containers"]]
-        names += [
-            one["name"] for one in pod["spec"].get("initContainers", ()) if not is_sidecar(one)
-        ]
-        found = [runs.latest(name) for name in names]
-        is_failed = any(run is None or run.exit_code for run in found)
-        return "Failed" if is_failed else "Succeeded"
-    has_run = all(
-        "running" in one["state"] or "terminated" in one["state"] or one["lastState"]
-        for one in mains
+class StatusInputs(NamedTuple):
+    """The inputs of a pod's status besides its runtime state.
+
+    `waiting_reasons` is keyed by container name; `started` and `ready` hold container ids. With
+    `is_final`, a deleted pod has stopped and gets a terminal phase.
+    """
+
+    host_ip: str
+    pod_ips: list[str]
+    waiting_reasons: Mapping[str, WaitingReason]
+    started: frozenset[str]
+    ready: frozenset[str]
+    is_final: bool = False
+
+
+def generate_pod_status(
+    pod: Pod, state: PodRuntimeState, inputs: StatusInputs, now: datetime
+) -> PodStatus:
+    """Return the new status of a pod."""
+    spec, old = pod["spec"], pod.get("status", {})
+    init_containers = spec.get("initContainers", ())
+    init_statuses = [_init_status(container, state, inputs) for container in init_containers]
+    default_reason = "PodInitializing" if init_containers else "ContainerCreating"
+    statuses = [
+        _container_status(container, state, inputs, default_reason)
+        for container in spec["containers"]
+    ]
+    is_initialized = any(
+        state.latest(container["name"]) for container in spec["containers"]
+    ) or all(
+        init_status["started"] if is_sidecar(container) else init_status["ready"]
+        for container, init_status in zip(init_containers, init_statuses, strict=True)
     )
-    return "Running" if has_run else "Pending"
-
-
-def _container(container: Object, runs: Runs, seen: Seen, usual: str) -> dict[str, Any]:
-    """Return the status of one container. `usual` is why it waits if nothing is wrong."""
-    name = container["name"]
-    run = runs.latest(name)
-    last = None if run is None else runs.before(run)
-    status: dict[str, Any] = {
-        "name": name,
-        "image": container.get("image", ""),
-        "imageID": "" if run is None else run.image_id,
-        "restartCount": 0 if run is None else run.attempt,
-        "ready": run is not None and run.id in seen.ready,
-        "started": run is not None and run.id in seen.started,
-        "state": {"waiting": {"reason": usual}},
-        "lastState": {},
+    preserved = {name: value for name, value in old.items() if name in _PRESERVED_FIELDS}
+    status: PodStatus = {
+        **cast("PodStatus", preserved),
+        "phase": _phase(pod, state, statuses, is_final=inputs.is_final),
+        "hostIP": inputs.host_ip,
+        "hostIPs": [{"ip": inputs.host_ip}],
+        "containerStatuses": statuses,
+        "observedGeneration": pod["metadata"].get("generation", 0),
     }
-    if run is None:
-        if wait := seen.waits.get(name):
-            status["state"] = _waiting(wait)
-        return status
-    status["containerID"] = f"{seen.runtime}://{run.id}"
-    if last is not None:
-        status["lastState"] = {"terminated": _terminated(last, seen.runtime)}
-    if run.state == "running":
-        status["state"] = {"running": {"startedAt": _time(run.started_ns)}}
-    elif run.state == "exited":
-        status["state"] = {"terminated": _terminated(run, seen.runtime)}
-        if wait := seen.waits.get(name):
-            status["lastState"], status["state"] = status["state"], _waiting(wait)
-    elif wait := seen.waits.get(name):
-        status["state"] = _waiting(wait)
+    if ephemeral_containers := spec.get("ephemeralContainers"):
+        status["ephemeralContainerStatuses"] = [
+            _ephemeral_status(container, state, inputs) for container in ephemeral_containers
+        ]
+    status.setdefault("startTime", rfc3339(now))
+    if init_statuses:
+        status["initContainerStatuses"] = init_statuses
+    if ips := [inputs.host_ip] if spec.get("hostNetwork") else inputs.pod_ips:
+        status["podIP"], status["podIPs"] = ips[0], [{"ip": ip} for ip in ips]
+    elif "podIP" in old:
+        status["podIP"], status["podIPs"] = old["podIP"], old["podIPs"]
+    status["conditions"] = _conditions(pod, status, rfc3339(now), is_initialized=is_initialized)
     return status
 
 
-def _init(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
-    """Return the status of an init container. Unless it is a sidecar, it is ready when done."""
-    status = _container(container, runs, seen, "PodInitializing")
+def crash_loop_reason(instance: ContainerInstance, pod: Pod) -> WaitingReason:
+    """Return the `CrashLoopBackOff` reason, with the kubelet's message."""
+    minutes, seconds = divmod(restart_backoff_s(instance), 60)
+    delay = f"{minutes}m{seconds}s" if minutes else f"{seconds}s"
+    pod_id = f"{name_of(pod)}_{namespace_of(pod)}({uid_of(pod)})"
+    message = f"back-off {delay} restarting failed container={instance.name} pod={pod_id}"
+    return WaitingReason("CrashLoopBackOff", message)
+
+
+def _phase(
+    pod: Pod, state: PodRuntimeState, statuses: list[ContainerStatus], *, is_final: bool
+) -> str:
+    """Return the phase of a pod, like the kubelet's `getPhase`. A terminal phase never changes."""
+    if is_terminal(pod):
+        return phase_of(pod)
+    if is_final or is_finished(pod, state):
+        spec = pod["spec"]
+        init_containers = [init for init in spec.get("initContainers", ()) if not is_sidecar(init)]
+        instances = [
+            state.latest(container["name"]) for container in (*spec["containers"], *init_containers)
+        ]
+        has_failed = any(instance is None or instance.exit_code for instance in instances)
+        return "Failed" if has_failed else "Succeeded"
+    have_all_started = all(
+        "running" in status["state"] or "terminated" in status["state"] or status["lastState"]
+        for status in statuses
+    )
+    return "Running" if have_all_started else "Pending"
+
+
+def _container_status(
+    container: Container, state: PodRuntimeState, inputs: StatusInputs, default_reason: str
+) -> ContainerStatus:
+    """Return the status of a container. It waits with `default_reason` unless a start failed."""
+    name = container["name"]
+    instance, waiting = state.latest(name), inputs.waiting_reasons.get(name)
+    status: ContainerStatus = {
+        "name": name,
+        "image": container.get("image", ""),
+        "imageID": "" if instance is None else instance.image_id,
+        "restartCount": 0 if instance is None else instance.attempt,
+        "ready": instance is not None and instance.id in inputs.ready,
+        "started": instance is not None and instance.id in inputs.started,
+        "state": _waiting_state(waiting or WaitingReason(default_reason, "")),
+        "lastState": {},
+    }
+    if instance is None:
+        return status
+    status["containerID"] = _CONTAINER_ID_SCHEME + instance.id
+    if (previous := state.previous(instance)) is not None:
+        status["lastState"] = {"terminated": _terminated_state(previous)}
+    if instance.state == "running":
+        status["state"] = {"running": {"startedAt": _timestamp(instance.started_ns)}}
+    elif instance.state == "exited" and waiting:
+        status["lastState"] = {"terminated": _terminated_state(instance)}
+    elif instance.state == "exited":
+        status["state"] = {"terminated": _terminated_state(instance)}
+    return status
+
+
+def _init_status(
+    container: Container, state: PodRuntimeState, inputs: StatusInputs
+) -> ContainerStatus:
+    """Return the status of an init container. Unless it is a sidecar, it is ready after exit 0."""
+    status = _container_status(container, state, inputs, "PodInitializing")
     if not is_sidecar(container):
         status["ready"] = status["state"].get("terminated", {}).get("exitCode") == 0
     return status
 
 
-def _ephemeral(container: Object, runs: Runs, seen: Seen) -> dict[str, Any]:
-    """Return the status of a container that was added to a running pod. It has no probes."""
-    status = _container(container, runs, seen, "ContainerCreating")
+def _ephemeral_status(
+    container: Container, state: PodRuntimeState, inputs: StatusInputs
+) -> ContainerStatus:
+    """Return the status of an ephemeral container, which has no probes and is never ready."""
+    status = _container_status(container, state, inputs, "ContainerCreating")
     del status["started"]
     return {**status, "ready": False}
 
 
-def crash_loop(run: ContainerInstance, pod: Object) -> Reason:
-    """Return why a container that ended does not start again yet."""
-    metadata = pod["metadata"]
-    place = f"{metadata['name']}_{metadata['namespace']}({metadata['uid']})"
-    wait = f"back-off {_duration(pause_s(run))} restarting failed container={run.name} pod={place}"
-    return "CrashLoopBackOff", wait
+def _waiting_state(waiting: WaitingReason) -> ContainerState:
+    if waiting.message:
+        return {"waiting": {"reason": waiting.reason, "message": waiting.message}}
+    return {"waiting": {"reason": waiting.reason}}
 
 
-def _duration(seconds: int) -> str:
-    """Return a time as Go writes it, such as 1m20s."""
-    minutes, rest = divmod(seconds, 60)
-    return f"{minutes}m{rest}s" if minutes else f"{rest}s"
-
-
-def _waiting(reason: Reason) -> dict[str, Any]:
-    name, text = reason
-    return {"waiting": {"reason": name, **({"message": text} if text else {})}}
-
-
-def _terminated(run: ContainerInstance, runtime: str) -> dict[str, Any]:
-    if run.state != "exited":
-        text = "The container could not be located when the pod was terminated"
-        return {"exitCode": _LOST, "reason": "ContainerStatusUnknown", "message": text}
-    reason = run.reason or ("Error" if run.exit_code else "Completed")
-    return {
-        "exitCode": run.exit_code,
-        "reason": reason,
-        **({"message": run.message} if run.message else {}),
-        "startedAt": _time(run.started_ns),
-        "finishedAt": _time(run.finished_ns),
-        "containerID": f"{runtime}://{run.id}",
+def _terminated_state(instance: ContainerInstance) -> ContainerStateTerminated:
+    if instance.state != "exited":
+        message = "The container could not be located when the pod was terminated"
+        return {
+            "exitCode": _UNKNOWN_EXIT_CODE,
+            "reason": "ContainerStatusUnknown",
+            "message": message,
+        }
+    terminated: ContainerStateTerminated = {
+        "exitCode": instance.exit_code,
+        "reason": instance.reason or ("Error" if instance.exit_code else "Completed"),
+        "startedAt": _timestamp(instance.started_ns),
+        "finishedAt": _timestamp(instance.finished_ns),
+        "containerID": _CONTAINER_ID_SCHEME + instance.id,
     }
+    if instance.message:
+        terminated["message"] = instance.message
+    return terminated
 
 
-def _time(nanoseconds: int) -> str:
-    return rfc3339(datetime.fromtimestamp(nanoseconds // _NANO, UTC))
+def _timestamp(nanoseconds: int) -> str:
+    return rfc3339(datetime.fromtimestamp(nanoseconds // _NS_PER_S, UTC))
 
 
 def _conditions(
-    pod: Object, status: dict[str, Any], now: str, *, are_begun: bool
-) -> list[dict[str, Any]]:
-    """Return the conditions with those of the agent."""
-    spec, phase = pod["spec"], status["phase"]
-    found = status.get("conditions") or []
-    has_ended = phase in ENDED
-    sidecar_names = {one["name"] for one in spec.get("initContainers", ()) if is_sidecar(one)}
-    watched = [
-        *status["containerStatuses"],
-        *(one for one in status.get("initContainerStatuses", ()) if one["name"] in sidecar_names),
-    ]
-    unready = [one["name"] for one in watched if not one["ready"]]
-    gates = [one["conditionType"] for one in spec.get("readinessGates", ())]
-    met = {one["type"] for one in found if one["status"] == "True"}
-    faults: dict[str, str] = {}
-    if has_ended:
-        faults = {"reason": "PodCompleted" if phase == "Succeeded" else "PodFailed"}
-    elif unready:
-        text = f"containers with unready status: [{' '.join(unready)}]"
-        faults = {"reason": "ContainersNotReady", "message": text}
-    missing = [gate for gate in gates if gate not in met]
-    gated = faults
-    if missing and not faults:
-        text = f'corresponding condition of pod readiness gate "{missing[0]}" does not exist.'
-        gated = {"reason": "ReadinessGatesNotReady", "message": text}
-    has_network = bool(status.get("podIP")) and not has_ended
-    for kind, is_true, why in (
+    pod: Pod, status: PodStatus, now: str, *, is_initialized: bool
+) -> list[PodCondition]:
+    """Return the pod's conditions, with the four that the kubelet owns updated."""
+    conditions = status.get("conditions") or []
+    has_network = bool(status.get("podIP")) and status["phase"] not in TERMINAL_PHASES
+    containers_unready = _containers_unready_reason(pod, status)
+    unready = containers_unready or _readiness_gates_reason(pod, conditions)
+    updates: tuple[tuple[str, bool, PodCondition], ...] = (
         ("PodReadyToStartContainers", has_network, {}),
-        ("Initialized", are_begun, {"reason": "ContainersNotInitialized"}),
-        ("Ready", not gated, gated),
-        ("ContainersReady", not faults, faults),
-    ):
-        state = {"type": kind, "status": "True" if is_true else "False"}
-        new = {**state, "lastTransitionTime": now, **({} if is_true else why)}
-        found = with_condition(found, new)
-    return found
+        ("Initialized", is_initialized, {"reason": "ContainersNotInitialized"}),
+        ("Ready", not unready, unready),
+        ("ContainersReady", not containers_unready, containers_unready),
+    )
+    for condition_type, is_true, reason in updates:
+        condition: PodCondition = {
+            "type": condition_type,
+            "status": "True",
+            "lastTransitionTime": now,
+        }
+        if not is_true:
+            condition = {**condition, "status": "False", **reason}
+        conditions = with_condition(conditions, condition)
+    return conditions
+
+
+def _containers_unready_reason(pod: Pod, status: PodStatus) -> PodCondition:
+    """Return `reason` and `message` of a false `ContainersReady` condition, {} if it is true."""
+    if status["phase"] in TERMINAL_PHASES:
+        return {"reason": "PodCompleted" if status["phase"] == "Succeeded" else "PodFailed"}
+    sidecars = {init["name"] for init in pod["spec"].get("initContainers", ()) if is_sidecar(init)}
+    statuses = [
+        *status["containerStatuses"],
+        *(init for init in status.get("initContainerStatuses", ()) if init["name"] in sidecars),
+    ]
+    if unready := [container["name"] for container in statuses if not container["ready"]]:
+        message = f"containers with unready status: [{' '.join(unready)}]"
+        return {"reason": "ContainersNotReady", "message": message}
+    return {}
+
+
+def _readiness_gates_reason(pod: Pod, conditions: list[PodCondition]) -> PodCondition:
+    """Return `reason` and `message` for the first unmet readiness gate, {} if all are met."""
+    met = {condition["type"] for condition in conditions if condition["status"] == "True"}
+    for gate in pod["spec"].get("readinessGates", ()):
+        if (name := gate["conditionType"]) not in met:
+            message = f'corresponding condition of pod readiness gate "{name}" does not exist.'
+            return {"reason": "ReadinessGatesNotReady", "message": message}
+    return {}

@@ -10,15 +10,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qs
 
 from decube.kit.errors import Invalid, NotFound
-from decube.parts.orchestrator.agent.runtime.cri_config import log_directory
-from decube.parts.orchestrator.agent.runtime.log_tail import start_of
+from decube.parts.orchestrator.agent.runtime.logs import log_directory, tail_offset
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
     from typing import BinaryIO
 
-    from decube.parts.orchestrator.agent.pods.context import Node
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
     from decube.parts.orchestrator.agent.streams.tasks import Task
     from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
@@ -68,27 +67,27 @@ def read_wanted(query: str, now: datetime) -> Wanted:
     )
 
 
-async def send_log(task: Task, node: Node, upstream: Upstream) -> None:
+async def send_log(task: Task, node: NodeContext, upstream: Upstream) -> None:
     """Send a log. Raises `DecubeError`."""
-    wanted = read_wanted(task.query, node.now())
-    runs = await node.runs_of(task.pod["uid"])
+    wanted = read_wanted(task.query, node.clock.now())
+    runs = await node.runtime_state(task.pod["uid"])
     run = runs.latest(task.container)
     # While a container waits for its next run, the latest one is the previous one.
-    is_waiting = task.container in node.waits.get(task.pod["uid"], ())
+    is_waiting = task.container in node.waiting_reasons.get(task.pod["uid"], ())
     if run is not None and wanted.is_previous and not (is_waiting and run.state == "exited"):
-        run = runs.before(run)
+        run = runs.previous(run)
     if run is None:
         place = f'container "{task.container}" in pod "{task.pod["name"]}"'
         what = "previous terminated " if wanted.is_previous else ""
         raise NotFound(f"{what}{place} not found")
-    directory = log_directory({"metadata": task.pod}, node.facts.logs)
+    directory = log_directory({"metadata": task.pod}, node.config.log_root)
     path = directory / task.container / f"{run.attempt}.log"
 
     await upstream.begin(200, _PLAIN)
     left = wanted.bytes_max
     with ExitStack() as files:
         file = files.enter_context(path.open("rb"))
-        file.seek(start_of(file, wanted.lines))
+        file.seek(tail_offset(file, wanted.lines))
         rest, has_ended = b"", False
         while True:
             data = file.read(_BYTES)
@@ -109,7 +108,7 @@ async def send_log(task: Task, node: Node, upstream: Upstream) -> None:
                 await asyncio.sleep(0 if has_ended else _POLL_S)
 
 
-async def _is_running(node: Node, run_id: str) -> bool:
+async def _is_running(node: NodeContext, run_id: str) -> bool:
     try:
         return await node.runtime.exit_of(run_id) is None
     except NotFound:

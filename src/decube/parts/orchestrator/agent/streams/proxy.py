@@ -14,7 +14,7 @@ from decube.parts.orchestrator.agent.streams.runtime import read_head
 from decube.parts.orchestrator.agent.streams.upstream import copy_both
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.agent.pods.context import Node
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
     from decube.parts.orchestrator.agent.streams.tasks import Task
     from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
@@ -23,7 +23,7 @@ _HEAD_S_MAX: Final = 300.0
 _SWITCHING: Final = 101
 
 
-async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
+async def pass_request(task: Task, node: NodeContext, upstream: Upstream) -> None:
     """Send the request, and then the answer of the pod. Raises `DecubeError`.
 
     The version is 1.0, so the answer has no chunks and ends with its connection.
@@ -53,7 +53,7 @@ async def pass_request(task: Task, node: Node, upstream: Upstream) -> None:
             writer.close()
 
 
-async def pass_bytes(task: Task, node: Node, upstream: Upstream) -> None:
+async def pass_bytes(task: Task, node: NodeContext, upstream: Upstream) -> None:
     """Connect the server with a port of a pod until one of them ends. Raises `DecubeError`."""
     reader, writer = await _connect(task, node)
     try:
@@ -64,7 +64,9 @@ async def pass_bytes(task: Task, node: Node, upstream: Upstream) -> None:
             writer.close()
 
 
-async def _connect(task: Task, node: Node) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def _connect(
+    task: Task, node: NodeContext
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Connect to the port of a task. Raises `DecubeError`."""
     address = await _address(task, node)
     try:
@@ -80,12 +82,12 @@ async def _connect(task: Task, node: Node) -> tuple[asyncio.StreamReader, asynci
         raise Unavailable(text) from error
 
 
-async def _address(task: Task, node: Node) -> str:
+async def _address(task: Task, node: NodeContext) -> str:
     """Return the address of a pod. Raises `Unavailable`, and `Denied` for one of this machine."""
-    runs = await node.runs_of(task.pod["uid"])
-    if runs.pod is None:
+    runs = await node.runtime_state(task.pod["uid"])
+    if runs.ready_sandbox is None:
         raise Unavailable(f"pod {task.pod['name']} does not run")
-    found = await node.runtime.sandbox_ips(runs.pod.id)
+    found = await node.runtime.sandbox_ips(runs.ready_sandbox.id)
     address = next(iter(found), node.address)
     known = ip_address(address)
     if known.is_loopback or known.is_link_local or known.is_unspecified:

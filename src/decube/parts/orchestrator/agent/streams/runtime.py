@@ -16,14 +16,14 @@ from decube.kit.http.messages import HEAD_BYTES_MAX, encode_request_head, read_r
 from decube.parts.orchestrator.agent.streams.upstream import copy_both
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.agent.pods.context import Node
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
     from decube.parts.orchestrator.agent.streams.tasks import Task
     from decube.parts.orchestrator.agent.streams.upstream import Upstream
 
 _OWN: Final = ("content-length", "transfer-encoding", "date")
 
 
-async def connect_runtime(task: Task, node: Node, upstream: Upstream) -> None:
+async def connect_runtime(task: Task, node: NodeContext, upstream: Upstream) -> None:
     """Serve `exec`, `attach` and port-forward. Raises `DecubeError`."""
     parts = urlsplit(await _address(task, node))
     target = f"{parts.path}?{parts.query}" if parts.query else parts.path
@@ -50,13 +50,13 @@ async def read_head(reader: asyncio.StreamReader) -> tuple[int, list[tuple[str, 
     return status, [(name, value) for name, value in headers if name and name.lower() not in _OWN]
 
 
-async def _address(task: Task, node: Node) -> str:
+async def _address(task: Task, node: NodeContext) -> str:
     """Return the runtime's address for a task."""
-    runs, query = await node.runs_of(task.pod["uid"]), parse_qs(task.query)
-    if runs.pod is None:
+    runs, query = await node.runtime_state(task.pod["uid"]), parse_qs(task.query)
+    if runs.ready_sandbox is None:
         raise Unavailable(f"pod {task.pod['name']} does not run")
     if task.kind == "portforward":
-        return await node.runtime.port_forward_url(runs.pod.id)
+        return await node.runtime.port_forward_url(runs.ready_sandbox.id)
     run = runs.latest(task.container)
     if run is None or run.state != "running":
         raise NotFound(f"container {task.container} of pod {task.pod['name']} does not run")

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from decube.client.destination import ServerAddress
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.parts.orchestrator.agent.api_servers import Servers
-    from decube.parts.orchestrator.agent.pods.context import Node
+    from decube.parts.orchestrator.agent.pods.context import NodeContext
 
 _SILENCE_S_MAX: Final = 45.0
 _RETRY_S: Final = 1.0
@@ -52,7 +52,7 @@ _DECODER: Final = msgspec.json.Decoder(Task)
 class Tasks:
     """The tasks of an agent, each served by itself."""
 
-    def __init__(self, servers: Servers, node: Node) -> None:
+    def __init__(self, servers: Servers, node: NodeContext) -> None:
         self._servers = servers
         self._node = node
         self._path = f"/decube/v1/agents/{node.name}"
@@ -114,7 +114,7 @@ class Tasks:
 
     async def _serve(self, task: Task, access: ClientConfig) -> None:
         """Serve a task on a new connection."""
-        task.pod["uid"] = self._node.static.uid_here(task.pod["uid"])
+        task.pod["uid"] = self._node.static_pods.translate_uid(task.pod["uid"])
         path = f"{self._path}/links/{task.id}"
         try:
             async with Upstream.open(access, path) as upstream:

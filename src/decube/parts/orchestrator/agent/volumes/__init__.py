@@ -1,1 +1,1 @@
-"""The files that containers get: volumes, and `/etc/hosts`."""
+"""Pod volumes: `emptyDir`, `hostPath`, projected files, local and CSI persistent volumes."""

@@ -1,7 +1,7 @@
 """Reconciles the directories of local volumes with their PersistentVolumes.
 
-`resources/local_volumes.py` describes the protocol. A directory without a volume is an orphan: it
-is reported, and stays until an administrator adopts or removes it.
+`model/local_volumes.py` describes the protocol. A directory without a PersistentVolume is an
+orphan: it is reported, and stays until an administrator adopts or removes it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from decube.client.kubernetes.informer import Informer
 from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
 from decube.parts.orchestrator.agent.mounts import mounts_in
-from decube.parts.orchestrator.agent.references import NotConfigured
+from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
@@ -49,101 +49,103 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.informer import SharedInformer
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Node, PersistentVolume
     from decube.parts.orchestrator.node_state.problems import NodeProblems
 
-_SCAN_S: Final = 10.0
+_SCAN_INTERVAL_S: Final = 10.0
 _CONFLICTS_MAX: Final = 5
 _LISTED_ORPHANS_MAX: Final = 300
-"""The annotations of a Node have 256 KiB."""
+"""Keeps the Node's annotations below their limit of 256 KiB."""
 _ORPHANED: Final = Problem(ORPHANED_VOLUMES, "OrphanedVolumeDirectory")
 _MISSING: Final = Problem(VOLUMES_DEGRADED, "VolumeDirectoryMissing")
 _FAILED: Final = Problem(VOLUMES_DEGRADED, "VolumeDirectoryFailed")
 _MISSING_REMEDY: Final = "put the files back, or start empty with `decube volumes recreate NAME`"
 _ORPHAN_REMEDY: Final = "see `decube volumes list`, then `adopt` or `remove`"
 _VOLUME_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
-"""It excludes `lost+found`."""
-_DELETED: Final = ".deleted-"
+"""Excludes `lost+found` and directories that are being deleted."""
+_DELETED_PREFIX: Final = ".deleted-"
 
 
 class LocalVolumes:
-    """The local volumes of one node."""
+    """Creates, deletes and reports the directories of this node's local volumes."""
 
     def __init__(
         self, api: KubernetesClient, node: str, directory: Path, problems: NodeProblems
     ) -> None:
         self._api = api
         self._node = node
-        self._storage = Storage(directory)
+        self._storage = LocalVolumeStorage(directory)
         self._problems = problems
-        self._watched = Informer(api, PERSISTENT_VOLUMES, {"labelSelector": f"{NODE_LABEL}={node}"})
+        self._informer = Informer(
+            api, PERSISTENT_VOLUMES, {"labelSelector": f"{NODE_LABEL}={node}"}
+        )
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._outdated: set[str] = set()
-        self._has_news = asyncio.Event()
+        self._dirty: set[str] = set()
+        self._changed = asyncio.Event()
         self._orphans: dict[str, VolumeRecord] = {}
         self._missing: dict[str, str] = {}
         self._failures: dict[str, str] = {}
 
     async def prepare(self, name: str, pod_uid: str) -> None:
-        """Record that a pod uses a volume, which gets its directory with the first one.
+        """Record that a pod uses a volume, and create its directory on first use.
 
         Raises `DecubeError` and `OSError`.
         """
         try:
             await self._reconcile(name, pod_uid)
         except DecubeError:
-            # A full store must not keep a pod from its files.
-            self._outdated.add(name)
+            # If the directory exists, the pod starts even though the API write failed.
+            self._dirty.add(name)
             if not self.exists(name):
                 raise
 
     def exists(self, name: str) -> bool:
-        """Return whether a volume has its directory."""
+        """Return whether the directory of a volume exists."""
         return self._storage.path(name).is_dir()
 
     def directory(self, name: str) -> Path:
-        """Return the directory of a volume. Raises `NotConfigured` if it is missing."""
+        """Return the directory of a volume. Raises `PodConfigError` if it is missing."""
         path = self._storage.path(name)
         if not self.exists(name):
             remedy = _MISSING_REMEDY.replace("NAME", name)
-            raise NotConfigured(f"the directory {path} of the volume is missing: {remedy}")
+            raise PodConfigError(f"the directory {path} of the volume is missing: {remedy}")
         return path
 
-    async def run(self, nodes: SharedInformer) -> None:
-        """Reconcile until cancelled. `nodes` has the own node. Raises `Unauthenticated`."""
+    async def run(self, nodes: SharedInformer[Node]) -> None:
+        """Reconcile until cancelled. `nodes` caches this node. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch(), name="watched-volumes")
-            await self._has_news.wait()
+            await self._changed.wait()
             while True:
-                self._has_news.clear()
-                await self._reconcile_outdated()
-                with suppress(DecubeError):  # The next round repeats it.
+                self._changed.clear()
+                await self._reconcile_dirty()
+                with suppress(DecubeError):  # The next pass retries.
                     await self._publish_orphans(nodes.objects.get(("", self._node)))
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_SCAN_S):
-                        await self._has_news.wait()
+                    async with asyncio.timeout(_SCAN_INTERVAL_S):
+                        await self._changed.wait()
 
     async def _watch(self) -> None:
-        async for changes in self._watched.changes():
-            self._outdated.update(name for (_, name), _ in changes)
-            self._has_news.set()
+        async for changes in self._informer.changes():
+            self._dirty.update(name for (_, name), _ in changes)
+            self._changed.set()
 
-    async def _reconcile_outdated(self) -> None:
+    async def _reconcile_dirty(self) -> None:
         """Reconcile the volumes whose objects have changed, or disagree with the disk."""
         on_disk = await asyncio.to_thread(self._storage.names)
-        volumes = self._watched.objects.items()
+        volumes = self._informer.objects.items()
         present = {
             name for (_, name), volume in volumes if state_of(volume) == DirectoryState.PRESENT
         }
-        outdated = self._outdated | (on_disk ^ (present | self._orphans.keys()))
-        self._outdated, self._failures = set(), {}
-        for name in sorted(outdated):
+        dirty = self._dirty | (on_disk ^ (present | self._orphans.keys()))
+        self._dirty, self._failures = set(), {}
+        for name in sorted(dirty):
             try:
                 await self._reconcile(name)
-            except DecubeError:  # An absent server is not a problem of this node.
-                self._outdated.add(name)
+            except DecubeError:  # An unreachable API server is not a node problem.
+                self._dirty.add(name)
             except OSError as error:
-                self._outdated.add(name)
+                self._dirty.add(name)
                 self._failures[name] = system_reason(error)
         try:
             await asyncio.to_thread(self._storage.finish_removals)
@@ -158,7 +160,7 @@ class LocalVolumes:
         self._problems.report_each(_FAILED, self._failures)
 
     async def _reconcile(self, name: str, pod_uid: str = "") -> None:
-        """Read a volume from the server, because a cached one could have an old request."""
+        """Reconcile one volume. It bypasses the cache, which could hold a stale delete request."""
         async with self._locks.setdefault(name, asyncio.Lock()):
             for _ in range(_CONFLICTS_MAX):
                 with suppress(Conflict):
@@ -166,16 +168,16 @@ class LocalVolumes:
                     return
             raise Conflict(f"the volume {name} changes too often")
 
-    async def _read(self, name: str) -> Object | None:
-        """Return the volume of a directory, None if the API has none on this node."""
+    async def _read(self, name: str) -> PersistentVolume | None:
+        """Return the PersistentVolume of a directory, None if this node has no such volume."""
         try:
-            volume: Object = await self._api.call("GET", PERSISTENT_VOLUMES.path(name=name))
+            volume = await self._api.get(PERSISTENT_VOLUMES, "", name)
         except NotFound:
             return None
         is_here = is_local(volume) and node_of_volume(volume) in (self._node, "")
         return volume if is_here else None
 
-    async def _apply(self, name: str, volume: Object | None, pod_uid: str) -> None:
+    async def _apply(self, name: str, volume: PersistentVolume | None, pod_uid: str) -> None:
         storage = self._storage
         exists, record = self.exists(name), storage.record(name)
         self._orphans.pop(name, None)
@@ -196,32 +198,32 @@ class LocalVolumes:
             annotations[GENERATION] = str(plan.record.generation)
         metadata = volume["metadata"]
         if not annotations.items() <= metadata["annotations"].items():
-            change = {"resourceVersion": metadata["resourceVersion"], "annotations": annotations}
-            await self._api.patch(PERSISTENT_VOLUMES, "", name, {"metadata": change})
-        # Only now: a record that is ahead of the volume means a restore.
+            patch = {"resourceVersion": metadata["resourceVersion"], "annotations": annotations}
+            await self._api.patch(PERSISTENT_VOLUMES, "", name, {"metadata": patch})
+        # Save the record last: a record that is newer than its volume indicates a restore.
         if plan.record is not None and plan.record != record:
             await asyncio.to_thread(storage.save, name, plan.record)
 
-    async def _publish_orphans(self, node: Object | None) -> None:
-        """List the orphans in the Node, where `decube volumes` finds them."""
+    async def _publish_orphans(self, node: Node | None) -> None:
+        """List the orphans in an annotation of the Node, for `decube volumes`."""
         listed = dict(sorted(self._orphans.items())[:_LISTED_ORPHANS_MAX])
         if node is not None and orphans_of(node) != listed:
-            text = msgspec.json.encode(listed).decode() if listed else None
-            change = {"metadata": {"annotations": {ORPHANS: text}}}
-            await self._api.patch(NODES, "", self._node, change)
+            encoded = msgspec.json.encode(listed).decode() if listed else None
+            patch = {"metadata": {"annotations": {ORPHANS: encoded}}}
+            await self._api.patch(NODES, "", self._node, patch)
 
 
 class VolumePlan(NamedTuple):
-    """The state that the directory must have, and its new record if it gets one."""
+    """The desired state of a volume's directory, and the record to save, if any."""
 
     state: DirectoryState
     record: VolumeRecord | None = None
 
 
 def plan_volume(
-    volume: Object, record: VolumeRecord | None, *, exists: bool, pod_uid: str = ""
+    volume: PersistentVolume, record: VolumeRecord | None, *, exists: bool, pod_uid: str = ""
 ) -> VolumePlan:
-    """Return the plan for a directory. `pod_uid` is that of a pod that is about to use it."""
+    """Plan a volume's directory. `pod_uid` identifies a pod that is about to use it."""
     generation = generation_of(volume)
     current = record_of(volume)
     last = record or replace(current, policy="Delete")
@@ -244,8 +246,12 @@ def plan_volume(
     )
 
 
-class Storage:
-    """The storage below the data directory of an agent."""
+class LocalVolumeStorage:
+    """The directories of local volumes. All methods block, and raise `OSError`.
+
+    In the agent's data directory, `storage/NAME/` holds the files of a volume, and
+    `storage-records/NAME.json` its `VolumeRecord`.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._volumes = directory / "storage"
@@ -278,18 +284,18 @@ class Storage:
         elif mounts := mounts_in(path):
             raise OSError(errno.EBUSY, f"another file system is mounted at {mounts[0]}")
         elif path.exists():
-            # After a crash, no pod must find half of the files.
-            path.rename(self._volumes / f"{_DELETED}{name}")
+            # Rename first, so that no pod finds a half-deleted volume after a crash.
+            path.rename(self._volumes / f"{_DELETED_PREFIX}{name}")
         self._record_file(name).unlink(missing_ok=True)
         self.finish_removals()
 
     def finish_removals(self) -> None:
-        """Delete what is left of removed directories."""
-        for path in self._volumes.glob(f"{_DELETED}*"):
+        """Finish deleting directories that `remove` has renamed."""
+        for path in self._volumes.glob(f"{_DELETED_PREFIX}*"):
             shutil.rmtree(path)
 
     def record(self, name: str) -> VolumeRecord | None:
-        """Return the record of a volume, None if it has none that can be read."""
+        """Return the record of a volume, None if it is missing or unreadable."""
         try:
             return msgspec.json.decode(self._record_file(name).read_bytes(), type=VolumeRecord)
         except (FileNotFoundError, msgspec.DecodeError):

@@ -1,4 +1,4 @@
-"""Prepares the volumes of pods, keeps their files up to date, and removes what is left of them."""
+"""The volume manager: sets up the volumes of pods, refreshes them and tears them down."""
 
 from __future__ import annotations
 
@@ -13,49 +13,53 @@ import structlog
 
 from decube.containers.types import Mount
 from decube.kit.errors import DecubeError, Internal, system_reason
-from decube.parts.orchestrator.agent.fs_group import give_to_group
-from decube.parts.orchestrator.agent.mounts import mount_memory, mounts_in, unmount
-from decube.parts.orchestrator.agent.references import NotConfigured
+from decube.parts.orchestrator.agent.fs_group import apply_fs_group
+from decube.parts.orchestrator.agent.mounts import mount_tmpfs, mounts_in, unmount
+from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.dns import hosts_file
-from decube.parts.orchestrator.agent.volumes.projected import contents_of, write_files
+from decube.parts.orchestrator.agent.volumes.projected import (
+    is_projected,
+    projected_files,
+    write_files,
+)
 from decube.parts.orchestrator.agent.volumes.sources import (
-    claim_of,
-    has_contents,
-    inside,
+    create_nested_mount_points,
+    ensure_host_path,
     is_read_only,
-    make_places,
-    part_of,
-    prepare_path,
+    resolve_sub_path,
+    sub_path_of,
 )
 from decube.parts.orchestrator.model.local_volumes import is_local
+from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
+from decube.parts.orchestrator.model.pods import claim_name_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.csi.mounter import CsiVolumes
-    from decube.parts.orchestrator.agent.events import Events
-    from decube.parts.orchestrator.agent.references import References
+    from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
+    from decube.parts.orchestrator.agent.events import NodeEventRecorder
+    from decube.parts.orchestrator.agent.references import ReferencedObjects
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Container, PersistentVolume, Pod, Volume
 
 
-_REFRESH_S: Final = 60.0
+_REFRESH_INTERVAL_S: Final = 60.0
 _MESSAGE_BYTES_MAX: Final = 4096
 _HOSTS, _MESSAGES = "hosts", "messages"
 _log = structlog.get_logger("decube.agent")
 
 
-class Volumes:
-    """The volumes of a node. Those that pods share with others stay."""
+class VolumeManager:
+    """The volumes of all pods on a node. Each pod's own files are in `pods/UID`."""
 
     def __init__(  # noqa: PLR0913 - the kinds of volumes
         self,
         directory: Path,
-        references: References,
-        csi: CsiVolumes,
-        events: Events,
+        references: ReferencedObjects,
+        csi: CsiMounter,
+        events: NodeEventRecorder,
         clock: Clock,
         *,
         local: LocalVolumes,
@@ -66,150 +70,156 @@ class Volumes:
         self.csi = csi
         self._events = events
         self._clock = clock
-        self._pods: dict[str, Object] = {}
-        self._claims: dict[str, dict[str, Object]] = {}
-        """The volumes of each pod's claims, so that its containers restart without the server."""
-        self._writing: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._pods: dict[str, Pod] = {}
+        self._claims: dict[str, dict[str, PersistentVolume]] = {}
+        """PersistentVolumes by pod uid and claim name, for restarts without the API server."""
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._directory.mkdir(parents=True, exist_ok=True)
-        self._directory.chmod(0o700)  # Other users of the machine must not read Secrets.
+        self._directory.chmod(0o700)  # Other users of the host must not read Secrets.
 
     async def run(self) -> None:
         """Keep the volumes of running pods up to date until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._keep_contents(), name="agent-contents")
-            tasks.create_task(self._keep_mounted(), name="agent-mounted")
+            tasks.create_task(self._refresh_projected_files(), name="agent-projected-volumes")
+            tasks.create_task(self._refresh_csi_volumes(), name="agent-csi-remounts")
 
-    async def _keep_contents(self) -> None:
-        """Write changed ConfigMaps, Secrets and tokens into running pods."""
+    async def _refresh_projected_files(self) -> None:
+        """Write changed ConfigMaps, Secrets and tokens to the volumes of running pods."""
         while True:
-            await self._clock.sleep(_REFRESH_S)
+            await self._clock.sleep(_REFRESH_INTERVAL_S)
             for pod in list(self._pods.values()):
-                await self._update(pod)
+                await self._refresh_files(pod)
 
-    async def _keep_mounted(self) -> None:
-        """Let drivers renew and enlarge their volumes. One that hangs delays no ConfigMap."""
+    async def _refresh_csi_volumes(self) -> None:
+        """Republish and expand CSI volumes, in a separate task so that a driver delays no files."""
         while True:
-            await self._clock.sleep(_REFRESH_S)
+            await self._clock.sleep(_REFRESH_INTERVAL_S)
             for pod in list(self._pods.values()):
                 for volume in pod["spec"].get("volumes", ()):
                     try:
-                        await self._mount(pod, volume, is_renewal=True)
+                        await self._mount(pod, volume, is_remount=True)
                     except DecubeError as error:
-                        text = f'volume "{volume["name"]}" cannot be renewed: {error.message}'
-                        self._events.record(pod, "FailedMount", text, is_warning=True)
+                        message = f'volume "{volume["name"]}" cannot be renewed: {error.message}'
+                        self._events.record(pod, "FailedMount", message, is_warning=True)
 
-    async def adopt(self, pod: Object) -> None:
-        """Keep the files of a running pod up to date, also if another agent has started it."""
-        uid = pod["metadata"]["uid"]
-        before, self._pods[uid] = self._pods.get(uid), pod
-        if before is None or (_shows_itself(pod) and _marks(before) != _marks(pod)):
-            await self._update(pod)
+    async def adopt(self, pod: Pod) -> None:
+        """Track a running pod, which a previous agent may have started, and refresh its files."""
+        uid = uid_of(pod)
+        old, self._pods[uid] = self._pods.get(uid), pod
+        if old is None or (
+            _projects_metadata(pod) and _labels_and_annotations(old) != _labels_and_annotations(pod)
+        ):
+            await self._refresh_files(pod)
 
-    def pods(self) -> set[str]:
-        """Return the ids of the pods that have files or volumes here."""
-        return {place.name for place in _entries(self._directory)} | self.csi.pods()
+    def pod_uids(self) -> set[str]:
+        """Return the uids of the pods that have files or CSI volumes on this node."""
+        return {path.name for path in _entries(self._directory)} | self.csi.pod_uids()
 
-    async def _update(self, pod: Object) -> None:
-        uid, name = pod["metadata"]["uid"], pod["metadata"]["name"]
+    async def _refresh_files(self, pod: Pod) -> None:
+        uid, name = uid_of(pod), name_of(pod)
         try:
             async with self._lock(uid):
-                if uid in self._pods:  # It can have been removed since, or have changed.
-                    await self._write_contents(self._pods[uid])
+                if uid in self._pods:  # The pod may have been removed or updated meanwhile.
+                    await self._write_projected_files(self._pods[uid])
         except (DecubeError, OSError) as error:
             _log.warning("a volume cannot be updated", pod=name, error=str(error))
 
     def _lock(self, uid: str) -> asyncio.Lock:
-        return self._writing.setdefault(uid, asyncio.Lock())
+        return self._locks.setdefault(uid, asyncio.Lock())
 
-    async def prepare(self, pod: Object) -> None:
-        """Create the volumes of a pod. Can be repeated. Raises `DecubeError`."""
-        uid, group = pod["metadata"]["uid"], _group_of(pod)
+    async def set_up(self, pod: Pod) -> None:
+        """Create and mount the volumes of a pod. Idempotent. Raises `DecubeError`."""
+        uid, group = uid_of(pod), _fs_group(pod)
         try:
             for volume in pod["spec"].get("volumes", ()):
                 if "hostPath" in volume:
-                    prepare_path(volume["hostPath"])
+                    ensure_host_path(volume["hostPath"])
                 elif "emptyDir" in volume:
-                    await asyncio.to_thread(self._make_empty, pod, volume, group)
+                    await asyncio.to_thread(self._create_empty_dir, pod, volume, group)
                 else:
                     await self._mount(pod, volume)
             async with self._lock(uid):
-                await self._write_contents(pod)
+                await self._write_projected_files(pod)
         except OSError as error:
             raise Internal(f"{error.filename}: {system_reason(error)}") from error
         self._pods[uid] = pod
 
-    async def _mount(self, pod: Object, volume: Object, *, is_renewal: bool = False) -> None:
-        """Mount a volume if a driver does that, or renew it."""
+    async def _mount(self, pod: Pod, volume: Volume, *, is_remount: bool = False) -> None:
+        """Mount or republish a CSI volume, or prepare a persistent volume on the host's disk."""
         if "csi" in volume:
-            await self.csi.mount_own(pod, volume, is_renewal=is_renewal)
-        elif claim := claim_of(pod, volume):
-            found = await self._references.claimed(pod["metadata"]["namespace"], claim)
-            if "csi" in found.volume["spec"]:
-                await self.csi.mount_claimed(
-                    pod, found, is_read_only=is_read_only(volume), is_renewal=is_renewal
+            await self.csi.mount_inline(pod, volume, is_remount=is_remount)
+        elif claim := claim_name_of(pod, volume):
+            bound = await self._references.bound_claim(namespace_of(pod), claim)
+            if "csi" in bound.volume["spec"]:
+                await self.csi.mount_persistent(
+                    pod, bound, is_read_only=is_read_only(volume), is_remount=is_remount
                 )
-            elif not is_renewal:
-                await self._make_local(pod, volume, found.volume)
+            elif not is_remount:
+                await self._prepare_host_volume(pod, volume, bound.volume)
 
-    async def _make_local(self, pod: Object, volume: Object, persistent: Object) -> None:
-        """Prepare a persistent volume that is a directory of this machine."""
+    async def _prepare_host_volume(
+        self, pod: Pod, volume: Volume, persistent: PersistentVolume
+    ) -> None:
+        """Prepare a `local` or `hostPath` persistent volume, and apply `fsGroup`."""
         if is_local(persistent):
-            await self._local.prepare(persistent["metadata"]["name"], pod["metadata"]["uid"])
-        path = self._directory_of(persistent)
+            await self._local.prepare(name_of(persistent), uid_of(pod))
+        path = self._persistent_volume_path(persistent)
         security = pod["spec"].get("securityContext", {})
         is_owned = "local" in persistent["spec"] or is_local(persistent)
         if "fsGroup" in security and is_owned and not is_read_only(volume):
-            is_checked = security.get("fsGroupChangePolicy") == "OnRootMismatch"
-            await asyncio.to_thread(give_to_group, path, security["fsGroup"], is_checked=is_checked)
+            on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
+            await asyncio.to_thread(
+                apply_fs_group, path, security["fsGroup"], on_root_mismatch=on_root_mismatch
+            )
 
-    async def _write_contents(self, pod: Object) -> None:
+    async def _write_projected_files(self, pod: Pod) -> None:
         for volume in pod["spec"].get("volumes", ()):
-            if has_contents(volume):
-                files = await contents_of(pod, volume, self._references)
-                place, now = self.place(pod, volume["name"]), self._clock.now()
-                await asyncio.to_thread(write_files, place, files, now, _group_of(pod))
+            if is_projected(volume):
+                files = await projected_files(pod, volume, self._references)
+                path, now = self.volume_path(pod, volume["name"]), self._clock.now()
+                await asyncio.to_thread(write_files, path, files, now, _fs_group(pod))
 
-    def _make_empty(self, pod: Object, volume: Object, group: int) -> None:
-        """Create an empty directory, on the disk or in memory."""
+    def _create_empty_dir(self, pod: Pod, volume: Volume, group: int) -> None:
+        """Create an `emptyDir` volume, on disk or as a tmpfs."""
         if volume["emptyDir"].get("medium", "") not in ("", "Memory"):
             medium = volume["emptyDir"]["medium"]
-            raise NotConfigured(f"volume {volume['name']}: this node does not support {medium}")
-        place = self.place(pod, volume["name"])
-        place.mkdir(parents=True, exist_ok=True)
-        place.chmod(0o777)
-        if volume["emptyDir"].get("medium") == "Memory" and not place.is_mount():
+            raise PodConfigError(f"volume {volume['name']}: this node does not support {medium}")
+        path = self.volume_path(pod, volume["name"])
+        path.mkdir(parents=True, exist_ok=True)
+        path.chmod(0o777)
+        if volume["emptyDir"].get("medium") == "Memory" and not path.is_mount():
             limit = parse_quantity(str(volume["emptyDir"].get("sizeLimit", "0"))).value
             try:
-                mount_memory(place, limit)
+                mount_tmpfs(path, limit)
             except OSError as error:
-                text = f"a volume in memory cannot be created: {error.strerror}"
-                raise Internal(text) from error
+                message = f"a volume in memory cannot be created: {error.strerror}"
+                raise Internal(message) from error
         if group >= 0:
-            os.chown(place, -1, group)
-            place.chmod(0o2777)
+            os.chown(path, -1, group)
+            path.chmod(0o2777)
 
-    async def mounts(
-        self, pod: Object, container: Object, environment: Mapping[str, str]
+    async def container_mounts(
+        self, pod: Pod, container: Container, environment: Mapping[str, str]
     ) -> tuple[Mount, ...]:
-        """Return the files that a container gets. Raises `NotConfigured`."""
-        volumes = {one["name"]: one for one in pod["spec"].get("volumes", ())}
-        found: list[Mount] = []
+        """Return a container's mounts and devices, like `makeMounts`. Raises `PodConfigError`."""
+        volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes", ())}
+        mounts: list[Mount] = []
         for mount in container.get("volumeMounts", ()):
             volume = volumes[mount["name"]]
-            source = await self._source(pod, volume)
+            source = await self._host_path(pod, volume)
 
-            found.append(
+            mounts.append(
                 Mount(
                     path=mount["mountPath"],
-                    source=str(inside(source, part_of(mount, environment))),
+                    source=str(resolve_sub_path(source, sub_path_of(mount, environment))),
                     is_read_only=bool(mount.get("readOnly")) or is_read_only(volume),
                     propagation=mount.get("mountPropagation") or "None",
                 )
             )
         for device in container.get("volumeDevices", ()):
             volume = volumes[device["name"]]
-            source = await self._source(pod, volume)
-            found.append(
+            source = await self._host_path(pod, volume)
+            mounts.append(
                 Mount(
                     path=device["devicePath"],
                     source=str(source),
@@ -217,112 +227,119 @@ class Volumes:
                     is_device=True,
                 )
             )
-        paths = {mount.path for mount in found}
-        found += [one for one in self._usual(pod, container) if one.path not in paths]
-        for mount, outer in zip(container.get("volumeMounts", ()), found, strict=False):
-            if has_contents(volumes[mount["name"]]):
-                make_places(outer, found)
-        return tuple(found)
+        paths = {mount.path for mount in mounts}
+        mounts += [
+            default for default in self._default_mounts(pod, container) if default.path not in paths
+        ]
+        for mount, outer in zip(container.get("volumeMounts", ()), mounts, strict=False):
+            if is_projected(volumes[mount["name"]]):
+                create_nested_mount_points(outer, mounts)
+        return tuple(mounts)
 
-    def _usual(self, pod: Object, container: Object) -> list[Mount]:
-        """Return `/etc/hosts`, and the file in which a container leaves a last message."""
-        own = self._directory / pod["metadata"]["uid"]
-        message = own / _MESSAGES / container["name"]
+    def _default_mounts(self, pod: Pod, container: Container) -> list[Mount]:
+        """Return the mounts of the termination message file and of `/etc/hosts`."""
+        pod_directory = self._directory / uid_of(pod)
+        message = pod_directory / _MESSAGES / container["name"]
         message.parent.mkdir(parents=True, exist_ok=True)
         message.write_bytes(b"")
         message.chmod(0o666)
         path = container.get("terminationMessagePath", "/dev/termination-log")
-        hosts, text = own / _HOSTS, hosts_file(pod)
-        if not hosts.exists() or hosts.read_text("utf-8", "replace") != text:  # Others read it.
-            hosts.write_text(text)
+        hosts, content = pod_directory / _HOSTS, hosts_file(pod)
+        if (
+            not hosts.exists() or hosts.read_text("utf-8", "replace") != content
+        ):  # It may be in use.
+            hosts.write_text(content)
             hosts.chmod(0o644)
         return [Mount(path=path, source=str(message)), Mount(path="/etc/hosts", source=str(hosts))]
 
-    def message_of(self, uid: str, container: str) -> str:
-        """Return the last message of a container that has ended."""
+    def termination_message(self, uid: str, container: str) -> str:
+        """Return the content of a container's `terminationMessagePath`."""
         try:
             with (self._directory / uid / _MESSAGES / container).open("rb") as file:
                 return file.read(_MESSAGE_BYTES_MAX).decode(errors="replace")
         except FileNotFoundError:
             return ""
 
-    async def release(self, pod: Object) -> None:
-        """Remove the volumes that only this pod had. Raises `DecubeError`."""
-        uid = pod["metadata"]["uid"]
+    async def tear_down(self, pod: Pod) -> None:
+        """Unmount a pod's CSI volumes and remove its directory. Raises `DecubeError`."""
+        uid = uid_of(pod)
         await self.csi.unmount(uid)
         self._pods.pop(uid, None)
         self._claims.pop(uid, None)
         async with self._lock(uid):
             await asyncio.to_thread(remove_volumes, self._directory / uid)
 
-    async def _source(self, pod: Object, volume: Object) -> Path:
-        """Return where a volume is. Raises `NotConfigured`."""
+    async def _host_path(self, pod: Pod, volume: Volume) -> Path:
+        """Return the host path of a volume. Raises `PodConfigError`."""
         if "hostPath" in volume:
-            return Path(str(volume["hostPath"]["path"]))
-        if "emptyDir" in volume or has_contents(volume):
-            return self.place(pod, volume["name"])
+            return Path(volume["hostPath"]["path"])
+        if "emptyDir" in volume or is_projected(volume):
+            return self.volume_path(pod, volume["name"])
         if "csi" in volume:
-            return self.csi.find(pod["metadata"]["uid"], volume["name"])
-        if claim := claim_of(pod, volume):
-            return await self._claimed(pod, claim)
+            return self.csi.target_path(uid_of(pod), volume["name"])
+        if claim := claim_name_of(pod, volume):
+            return await self._claim_path(pod, claim)
         kind = next((name for name in volume if name != "name"), "none")
-        raise NotConfigured(f"volume {volume['name']}: this node does not support {kind}")
+        raise PodConfigError(f"volume {volume['name']}: this node does not support {kind}")
 
-    async def _claimed(self, pod: Object, claim: str) -> Path:
-        """Return the directory of a persistent volume."""
-        known = self._claims.setdefault(pod["metadata"]["uid"], {})
-        if claim not in known:
-            _, known[claim] = await self._references.claimed(pod["metadata"]["namespace"], claim)
-        volume = known[claim]
+    async def _claim_path(self, pod: Pod, claim: str) -> Path:
+        """Return the host path of a claim's PersistentVolume."""
+        by_claim = self._claims.setdefault(uid_of(pod), {})
+        if claim not in by_claim:
+            _, by_claim[claim] = await self._references.bound_claim(namespace_of(pod), claim)
+        volume = by_claim[claim]
         if "csi" in volume["spec"]:
-            return self.csi.find(pod["metadata"]["uid"], volume["metadata"]["name"])
-        if is_local(volume) and not self._local.exists(volume["metadata"]["name"]):
-            # It has vanished under a running pod, and can have been recreated since.
-            await self._local.prepare(volume["metadata"]["name"], pod["metadata"]["uid"])
-        return self._directory_of(volume)
+            return self.csi.target_path(uid_of(pod), name_of(volume))
+        if is_local(volume) and not self._local.exists(name_of(volume)):
+            # The directory vanished under a running pod, and may have been recreated since.
+            await self._local.prepare(name_of(volume), uid_of(pod))
+        return self._persistent_volume_path(volume)
 
-    def _directory_of(self, volume: Object) -> Path:
-        """Return the directory of a persistent volume without a driver. Raises `NotConfigured`."""
-        name, spec = volume["metadata"]["name"], volume["spec"]
+    def _persistent_volume_path(self, volume: PersistentVolume) -> Path:
+        """Return the host path of a PersistentVolume without CSI. Raises `PodConfigError`."""
+        name, spec = name_of(volume), volume["spec"]
         if is_local(volume):
             return self._local.directory(name)
-        if not (found := spec.get("local") or spec.get("hostPath")):
-            text = f"volume {name}: this node supports only the kinds csi, local and hostPath"
-            raise NotConfigured(text)
-        path = Path(str(found["path"]))
-        if "local" not in spec:
-            prepare_path(found)
-        elif not path.exists():  # The runtime would create an empty directory.
-            raise NotConfigured(f'volume {name}: path "{path}" does not exist')
-        return path
+        if local := spec.get("local"):
+            if not (path := Path(local["path"])).exists():  # The runtime would create it empty.
+                raise PodConfigError(f'volume {name}: path "{path}" does not exist')
+            return path
+        if host_path := spec.get("hostPath"):
+            ensure_host_path(host_path)
+            return Path(host_path["path"])
+        raise PodConfigError(
+            f"volume {name}: this node supports only the kinds csi, local and hostPath"
+        )
 
-    def place(self, pod: Object, name: str) -> Path:
-        """Return the directory of a volume that only this pod has."""
-        return self._directory / str(pod["metadata"]["uid"]) / "volumes" / name
+    def volume_path(self, pod: Pod, name: str) -> Path:
+        """Return the host path of a pod's `emptyDir` or projected volume."""
+        return self._directory / uid_of(pod) / "volumes" / name
 
 
 def _entries(directory: Path) -> list[Path]:
     return list(directory.iterdir()) if directory.exists() else []
 
 
-def _shows_itself(pod: Object) -> bool:
-    """Return whether a volume can have labels or annotations of the pod."""
-    return any("downwardAPI" in one or "projected" in one for one in pod["spec"].get("volumes", ()))
+def _projects_metadata(pod: Pod) -> bool:
+    """Return whether a pod has a volume that can project its labels or annotations."""
+    return any(
+        "downwardAPI" in volume or "projected" in volume
+        for volume in pod["spec"].get("volumes", ())
+    )
 
 
-def _marks(pod: Object) -> tuple[object, object]:
+def _labels_and_annotations(pod: Pod) -> tuple[object, object]:
     return pod["metadata"].get("labels"), pod["metadata"].get("annotations")
 
 
-def _group_of(pod: Object) -> int:
-    group: int = pod["spec"].get("securityContext", {}).get("fsGroup", -1)
-    return group
+def _fs_group(pod: Pod) -> int:
+    return pod["spec"].get("securityContext", {}).get("fsGroup", -1)
 
 
 def remove_volumes(directory: Path) -> None:
-    """Remove the directory of a pod. The files of what is mounted below it stay.
+    """Remove a pod's directory, without deleting the files of filesystems mounted below it.
 
-    A privileged container can have mounted another file system inside a volume.
+    A privileged container may have mounted one inside a volume.
     """
     for path in mounts_in(directory):
         unmount(path)

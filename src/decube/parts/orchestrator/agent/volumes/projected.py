@@ -1,4 +1,12 @@
-"""What is in the files of a volume that comes from objects: ConfigMaps, Secrets, the pod itself."""
+"""Volumes whose files come from the API: `configMap`, `secret`, `downwardAPI` and `projected`.
+
+Like the kubelet's `AtomicWriter`, an update writes a new directory and then swaps the link
+`..data`, so a container sees either all old files or all new ones:
+
+    ..2026_01_02_03_04_05.123/config    the files
+    ..data -> ..2026_01_02_03_04_05.123
+    config -> ..data/config             the path that the container opens
+"""
 
 from __future__ import annotations
 
@@ -6,132 +14,183 @@ import asyncio
 import base64
 import os
 import shutil
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.environment import amount_of, field_of
+from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.runtime.environment import (
+    pod_field_value,
+    resource_field_value,
+)
+from decube.parts.orchestrator.model.metadata import namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
     from pathlib import Path
 
-    from decube.parts.orchestrator.agent.references import References
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.agent.references import ReferencedObjects
+    from decube.parts.orchestrator.model.api import (
+        ConfigMapProjection,
+        DownwardAPIVolumeFile,
+        Pod,
+        SecretProjection,
+        Volume,
+        VolumeProjection,
+    )
 
-KINDS: Final = ("configMap", "secret", "downwardAPI", "projected")
-_MODE: Final = 0o644
-_DATA: Final = "..data"
-_FOR_GROUP, _FOR_ALL = 0o440, 0o755
+_PROJECTED_SOURCES: Final = ("configMap", "secret", "downwardAPI", "projected")
+_DEFAULT_MODE: Final = 0o644
+_DATA_LINK: Final = "..data"
+_GROUP_READABLE, _DIRECTORY_MODE = 0o440, 0o755
 
 
-async def contents_of(pod: Object, volume: Object, known: References) -> dict[str, Content]:
-    """Return the files of a volume. Raises `NotConfigured`."""
-    if projected := volume.get("projected"):
-        mode = projected.get("defaultMode", _MODE)
-        sources = [one for source in projected.get("sources") or () for one in source.items()]
-        parts = await asyncio.gather(
-            *(_files(pod, kind, value, mode, known) for kind, value in sources)
+def is_projected(volume: Volume) -> bool:
+    """Return whether the agent writes a volume's files from API objects."""
+    return any(source in volume for source in _PROJECTED_SOURCES)
+
+
+async def projected_files(
+    pod: Pod, volume: Volume, references: ReferencedObjects
+) -> dict[str, ProjectedFile]:
+    """Return the files of a volume by relative path. Raises `PodConfigError`."""
+    if config_map := volume.get("configMap"):
+        sources: list[VolumeProjection] = [{"configMap": config_map}]
+        mode = config_map.get("defaultMode", _DEFAULT_MODE)
+    elif secret := volume.get("secret"):
+        name, items = secret.get("secretName", ""), secret.get("items", [])
+        sources = [
+            {"secret": {"name": name, "items": items, "optional": bool(secret.get("optional"))}}
+        ]
+        mode = secret.get("defaultMode", _DEFAULT_MODE)
+    elif downward_api := volume.get("downwardAPI"):
+        sources, mode = (
+            [{"downwardAPI": downward_api}],
+            downward_api.get("defaultMode", _DEFAULT_MODE),
         )
-        return {path: content for part in parts for path, content in part.items()}
-    kind = next(name for name in KINDS if name in volume)
-    value = volume[kind]
-    return await _files(pod, kind, value, value.get("defaultMode", _MODE), known)
+    else:
+        projected = volume.get("projected", {})
+        sources, mode = projected.get("sources") or [], projected.get("defaultMode", _DEFAULT_MODE)
+    parts = await asyncio.gather(*(_project(pod, source, mode, references) for source in sources))
+    return {path: content for part in parts for path, content in part.items()}
 
 
-async def _files(
-    pod: Object, kind: str, value: Object, mode: int, known: References
-) -> dict[str, Content]:
-    if kind == "serviceAccountToken":
-        seconds = value.get("expirationSeconds", 3600)
-        token = await known.token(pod, value.get("audience", ""), seconds)
-        return {value["path"]: Content(token.text.encode(), mode)}
-    if kind not in KINDS:
-        raise NotConfigured(f"this node does not support {kind} in a projected volume")
-    if kind == "downwardAPI":
+async def _project(
+    pod: Pod, source: VolumeProjection, mode: int, references: ReferencedObjects
+) -> dict[str, ProjectedFile]:
+    """Return the files of one source of a projected volume."""
+    namespace = namespace_of(pod)
+    if "serviceAccountToken" in source:
+        request = source["serviceAccountToken"]
+        expiration_s = request.get("expirationSeconds", 3600)
+        token = await references.token(pod, request.get("audience", ""), expiration_s)
+        return {request["path"]: ProjectedFile(token.token.encode(), mode)}
+    if "downwardAPI" in source:
         return {
-            item["path"]: Content(_own(pod, item, known).encode(), item.get("mode", mode))
-            for item in value.get("items", ())
+            item["path"]: ProjectedFile(
+                _downward_api_value(pod, item, references).encode(), item.get("mode", mode)
+            )
+            for item in source["downwardAPI"].get("items", ())
         }
-    name = value.get("secretName") or value.get("name", "")
-    namespace = pod["metadata"]["namespace"]
-    is_optional = bool(value.get("optional"))
-    data = _data(await known.source(kind, (namespace, name), is_optional=is_optional))
-    items = value.get("items")
-    if not items:
-        return {key: Content(content, mode) for key, content in data.items()}
-    found = {}
+    if "configMap" in source:
+        config_map = await references.config_map(namespace, source["configMap"])
+        data = {key: value.encode() for key, value in (config_map.get("data") or {}).items()}
+        data |= _decoded(config_map.get("binaryData"))
+        return _select_items(source["configMap"], data, mode, f"configMap {namespace}")
+    if "secret" in source:
+        secret = await references.secret(namespace, source["secret"])
+        return _select_items(
+            source["secret"], _decoded(secret.get("data")), mode, f"secret {namespace}"
+        )
+    if source:
+        raise PodConfigError(
+            f"this node does not support {next(iter(source))} in a projected volume"
+        )
+    return {}
+
+
+def _select_items(
+    source: ConfigMapProjection | SecretProjection,
+    data: Mapping[str, bytes],
+    mode: int,
+    error_prefix: str,
+) -> dict[str, ProjectedFile]:
+    """Return a file for each of the source's `items`, or for every key if it has none."""
+    if not (items := source.get("items")):
+        return {key: ProjectedFile(value, mode) for key, value in data.items()}
+    files = {}
     for item in items:
         if item["key"] in data:
-            found[item["path"]] = Content(data[item["key"]], item.get("mode", mode))
-        elif not is_optional:
-            raise NotConfigured(f"{kind} {namespace}/{name} has no key {item['key']}")
-    return found
+            files[item["path"]] = ProjectedFile(data[item["key"]], item.get("mode", mode))
+        elif not source.get("optional"):
+            raise PodConfigError(
+                f"{error_prefix}/{source.get('name', '')} has no key {item['key']}"
+            )
+    return files
 
 
-def _data(item: Mapping[str, Any]) -> dict[str, bytes]:
-    """Return the values of a ConfigMap or a Secret."""
-    plain, encoded = item.get("data") or {}, item.get("binaryData") or {}
-    if item.get("kind") == "Secret":
-        plain, encoded = {}, plain
-    return {name: text.encode() for name, text in plain.items()} | {
-        name: base64.b64decode(text) for name, text in encoded.items()
-    }
+def _decoded(data: Mapping[str, str] | None) -> dict[str, bytes]:
+    return {key: base64.b64decode(value) for key, value in (data or {}).items()}
 
 
-def _own(pod: Object, item: Object, known: References) -> str:
-    """Return a field of the pod, or a limit of one of its containers."""
-    if reference := item.get("fieldRef"):
-        return field_of(pod, reference["fieldPath"])
-    return amount_of(pod, pod["spec"]["containers"][0], item["resourceFieldRef"], known.allocatable)
+def _downward_api_value(
+    pod: Pod, file: DownwardAPIVolumeFile, references: ReferencedObjects
+) -> str:
+    if field := file.get("fieldRef"):
+        return pod_field_value(pod, field["fieldPath"])
+    container = pod["spec"]["containers"][0]
+    return resource_field_value(pod, container, file["resourceFieldRef"], references.allocatable)
 
 
-class Content(NamedTuple):
-    """A file: its bytes, and its mode."""
+class ProjectedFile(NamedTuple):
+    """The content and mode of a projected file."""
 
     data: bytes
     mode: int
 
 
-def write_files(directory: Path, files: Mapping[str, Content], now: datetime, group: int) -> bool:
-    """Make a directory have exactly these files, and return whether that was a change.
+def write_files(
+    directory: Path, files: Mapping[str, ProjectedFile], now: datetime, group: int
+) -> bool:
+    """Atomically replace the files of a volume, and return whether they have changed.
 
-    The files belong to a group that can read them; -1 leaves their owner and mode as they are.
+    The files become readable for `group`, unless that is -1.
     """
     directory.mkdir(parents=True, exist_ok=True)
-    if _present(directory) == {name: content.data for name, content in files.items()}:
+    if _current_files(directory) == {name: content.data for name, content in files.items()}:
         return False
-    fresh = directory / now.strftime("..%Y_%m_%d_%H_%M_%S.%f")
+    new_directory = directory / now.strftime("..%Y_%m_%d_%H_%M_%S.%f")
     for name, content in files.items():
-        path = fresh / name
+        path = new_directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content.data)
         os.chown(path, -1, group)
-        path.chmod(content.mode | (_FOR_GROUP if group >= 0 else 0))
-    fresh.mkdir(exist_ok=True)
-    for place in (directory, *fresh.glob("**/")):
-        place.chmod(_FOR_ALL)  # whatever the agent's umask
-    before = (directory / _DATA).readlink() if (directory / _DATA).is_symlink() else None
+        path.chmod(content.mode | (_GROUP_READABLE if group >= 0 else 0))
+    new_directory.mkdir(exist_ok=True)
+    for subdirectory in (directory, *new_directory.glob("**/")):
+        subdirectory.chmod(_DIRECTORY_MODE)  # regardless of the agent's umask
+    old_directory = (
+        (directory / _DATA_LINK).readlink() if (directory / _DATA_LINK).is_symlink() else None
+    )
     link = directory / "..data_tmp"
     link.unlink(missing_ok=True)
-    link.symlink_to(fresh.name)
-    link.replace(directory / _DATA)
-    shown = {name.partition("/")[0] for name in files}
-    for name in shown:
+    link.symlink_to(new_directory.name)
+    link.replace(directory / _DATA_LINK)
+    visible = {name.partition("/")[0] for name in files}
+    for name in visible:
         if not os.path.lexists(directory / name):
-            (directory / name).symlink_to(f"{_DATA}/{name}")
+            (directory / name).symlink_to(f"{_DATA_LINK}/{name}")
     for entry in directory.iterdir():
-        # What is not a link is the place of another mount.
-        if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in shown:
+        # An entry that is not a link is a nested mount point.
+        if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in visible:
             entry.unlink()
-    if before is not None:
-        shutil.rmtree(directory / before, ignore_errors=True)
+    if old_directory is not None:
+        shutil.rmtree(directory / old_directory, ignore_errors=True)
     return True
 
 
-def _present(directory: Path) -> dict[str, bytes] | None:
-    """Return the files that are there, None if there is nothing yet."""
-    data = directory / _DATA
+def _current_files(directory: Path) -> dict[str, bytes] | None:
+    """Return the current files of a volume, None before the first write."""
+    data = directory / _DATA_LINK
     if not data.exists():
         return None
     return {

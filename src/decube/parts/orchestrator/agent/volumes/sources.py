@@ -1,4 +1,4 @@
-"""What the description of a volume in a pod says about its source."""
+"""Resolves the host paths of volume mounts: `subPath`, nested mount points and `hostPath`."""
 
 from __future__ import annotations
 
@@ -8,16 +8,20 @@ import stat
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.agent.references import NotConfigured
-from decube.parts.orchestrator.agent.runtime.cri_config import expand
-from decube.parts.orchestrator.agent.volumes.projected import KINDS
+from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.runtime.environment import expand_variables
+from decube.parts.orchestrator.agent.volumes.projected import is_projected
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from decube.containers.types import Mount
-    from decube.parts.orchestrator.model.metadata import Object
-_CHECKS: Final[dict[str, Callable[[int], bool]]] = {
+    from decube.parts.orchestrator.model.api import (
+        HostPathVolumeSource,
+        Volume,
+        VolumeMount,
+    )
+_HOST_PATH_CHECKS: Final[dict[str, Callable[[int], bool]]] = {
     "Directory": stat.S_ISDIR,
     "DirectoryOrCreate": stat.S_ISDIR,
     "File": stat.S_ISREG,
@@ -28,81 +32,70 @@ _CHECKS: Final[dict[str, Callable[[int], bool]]] = {
 }
 
 
-def claim_of(pod: Object, volume: Object) -> str:
-    """Return the name of the claim that a volume stands for, "" if it is of another kind."""
-    if "ephemeral" in volume:
-        return f"{pod['metadata']['name']}-{volume['name']}"
-    name: str = volume.get("persistentVolumeClaim", {}).get("claimName", "")
-    return name
+def is_read_only(volume: Volume) -> bool:
+    """Return whether a volume is read-only regardless of its mounts."""
+    source = volume.get("persistentVolumeClaim") or volume.get("csi")
+    return bool(source and source.get("readOnly")) or is_projected(volume)
 
 
-def has_contents(volume: Object) -> bool:
-    """Return whether the agent writes the files of a volume."""
-    return any(kind in volume for kind in KINDS)
-
-
-def is_read_only(volume: Object) -> bool:
-    """Return whether a pod must not change a volume."""
-    source = volume.get("persistentVolumeClaim") or volume.get("csi") or {}
-    return bool(source.get("readOnly")) or has_contents(volume)
-
-
-def part_of(mount: Object, environment: Mapping[str, str]) -> str:
-    """Return which part of its volume a mount has, "" for all. Raises `NotConfigured`."""
+def sub_path_of(mount: VolumeMount, environment: Mapping[str, str]) -> str:
+    """Return a mount's `subPath` or expanded `subPathExpr`, or "". Raises `PodConfigError`."""
     if not (expression := mount.get("subPathExpr")):
-        return str(mount.get("subPath", ""))
-    # Without this, pods that should each have a directory would share one.
-    part = expand(expression, {name: value for name, value in environment.items() if value})
-    if "$(" in part and "$$" not in expression:
-        raise NotConfigured(f"subPathExpr {expression} needs a variable that has no value")
-    return part
+        return mount.get("subPath", "")
+    # An empty variable is an error: pods that should each get a directory would share one.
+    sub_path = expand_variables(
+        expression, {name: value for name, value in environment.items() if value}
+    )
+    if "$(" in sub_path and "$$" not in expression:
+        raise PodConfigError(f"subPathExpr {expression} needs a variable that has no value")
+    return sub_path
 
 
-def inside(source: Path, part: str) -> Path:
-    """Return a part of a volume. Links in the volume must not lead out of it."""
-    if not part:
+def resolve_sub_path(source: Path, sub_path: str) -> Path:
+    """Create a `subPath` and return its host path. Symbolic links must not escape the volume."""
+    if not sub_path:
         return source
     root = source.resolve()
-    path = (root / part).resolve()
+    path = (root / sub_path).resolve()
     if not path.is_relative_to(root):
-        raise NotConfigured(f"the path {part} leads out of its volume")
-    # Users that may write to the volume may also write to its parts.
+        raise PodConfigError(f"the path {sub_path} leads out of its volume")
+    # New directories get the mode of the volume, so that its users can write to them.
     mode = stat.S_IMODE(root.stat().st_mode)
-    for place in reversed((path, *path.parents)):
-        if not place.exists():
-            place.mkdir(exist_ok=True)
-            place.chmod(mode)
+    for directory in reversed((path, *path.parents)):
+        if not directory.exists():
+            directory.mkdir(exist_ok=True)
+            directory.chmod(mode)
     return path
 
 
-def make_places(outer: Mount, mounts: Iterable[Mount]) -> None:
-    """Create the places of the mounts inside a read-only one, where the runtime cannot."""
+def create_nested_mount_points(outer: Mount, mounts: Iterable[Mount]) -> None:
+    """Create the mount points nested in a read-only mount, where the runtime cannot create them."""
     root = PurePosixPath(posixpath.normpath(f"/{outer.path.lstrip('/')}"))
     for mount in mounts:
         path = PurePosixPath(posixpath.normpath(f"/{mount.path.lstrip('/')}"))
         if root not in path.parents:
             continue
-        place = Path(outer.source, path.relative_to(root))
-        if not os.path.lexists(place):
-            place.parent.mkdir(parents=True, exist_ok=True)
+        mount_point = Path(outer.source, path.relative_to(root))
+        if not os.path.lexists(mount_point):
+            mount_point.parent.mkdir(parents=True, exist_ok=True)
             if Path(mount.source).is_dir():
-                place.mkdir()
+                mount_point.mkdir()
             else:
-                place.touch()
+                mount_point.touch()
 
 
-def prepare_path(wanted: Object) -> None:
-    """Create what a pod wants, or check that it is there. Raises `NotConfigured`."""
-    path, kind = Path(str(wanted["path"])), wanted.get("type", "")
-    if not kind:
-        # As other runtimes do, a missing directory is created.
+def ensure_host_path(source: HostPathVolumeSource) -> None:
+    """Create a `hostPath` or check it, as its `type` requires. Raises `PodConfigError`."""
+    path, path_type = Path(source["path"]), source.get("type", "")
+    if not path_type:
+        # Without a `type`, a missing directory is created, as container runtimes do.
         if not path.exists():
             path.mkdir(parents=True)
         return
     if not path.exists():
-        if kind == "DirectoryOrCreate":
+        if path_type == "DirectoryOrCreate":
             path.mkdir(mode=0o755, parents=True)
-        elif kind == "FileOrCreate":
+        elif path_type == "FileOrCreate":
             path.touch(mode=0o644)
-    if not path.exists() or not _CHECKS[kind](path.stat().st_mode):
-        raise NotConfigured(f"hostPath type check failed: {path} is not a {kind}")
+    if not path.exists() or not _HOST_PATH_CHECKS[path_type](path.stat().st_mode):
+        raise PodConfigError(f"hostPath type check failed: {path} is not a {path_type}")

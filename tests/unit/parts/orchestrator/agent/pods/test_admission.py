@@ -1,25 +1,29 @@
-"""A node refuses unsafe sysctls, and pods for which it has no room."""
+"""A node rejects pods with unsafe sysctls, and pods that do not fit."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from decube.parts.orchestrator.agent.pods.admission import Admission
+from decube.parts.orchestrator.agent.pods.admission import NodeAdmission
 
-Object = dict[str, Any]
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Pod, PodStatus
+
 ALLOCATABLE = {"cpu": "2", "memory": "1Gi", "pods": "3", "example.com/card": "1"}
-NODE = Admission(("kernel.msg*", "net/core/somaxconn"), lambda: ALLOCATABLE)
+NODE = NodeAdmission(("kernel.msg*", "net/core/somaxconn"), lambda: ALLOCATABLE)
 
 
-def pod(requests: dict[str, str] | None = None, **spec: object) -> Object:
-    return {"spec": {"containers": [{"resources": {"requests": requests or {}}}], **spec}}
+def pod(requests: dict[str, str] | None = None, **spec: object) -> Pod:
+    return cast(
+        "Pod", {"spec": {"containers": [{"resources": {"requests": requests or {}}}], **spec}}
+    )
 
 
-def reason(new: Object, *others: Object) -> str:
-    refusal = NODE.refusal_of(new, others)
-    return "" if refusal is None else refusal.reason
+def reason(new: Pod, *others: Pod) -> str:
+    rejection = NODE.admit(new, others)
+    return "" if rejection is None else rejection.reason
 
 
 @pytest.mark.parametrize(
@@ -44,8 +48,8 @@ def test_requests_must_fit_next_to_those_of_other_pods() -> None:
     assert reason(pod({"example.com/card": "1"}), other) == "OutOfexample.com/card"
     assert reason(pod(), pod(), pod(), pod()) == "OutOfpods"
     text = "Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000"
-    refusal = NODE.refusal_of(pod({"cpu": "501m"}), [other])
-    assert refusal == ("OutOfcpu", f"Pod was rejected: {text}")
+    rejection = NODE.admit(pod({"cpu": "501m"}), [other])
+    assert rejection == ("OutOfcpu", f"Pod was rejected: {text}")
 
 
 def test_init_containers_and_overhead_count() -> None:
@@ -55,7 +59,7 @@ def test_init_containers_and_overhead_count() -> None:
 
 def test_a_full_node_takes_scheduled_and_critical_pods_and_those_without_requests() -> None:
     full = pod({"cpu": "3"})
-    status = {"conditions": [{"type": "PodScheduled", "status": "True"}]}
+    status: PodStatus = {"conditions": [{"type": "PodScheduled", "status": "True"}]}
     assert not reason({**pod({"cpu": "1"}), "status": status}, full)
     assert not reason(pod({"cpu": "1"}, priority=2_000_000_000), full)
     assert not reason(pod({"cpu": "0"}), full)

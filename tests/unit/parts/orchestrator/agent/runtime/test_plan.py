@@ -1,33 +1,39 @@
-"""The next steps for a pod follow from the pod and its runs."""
+"""The actions of a sync follow from the pod and its state in the runtime."""
 
 from __future__ import annotations
 
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import pytest
 
 from decube.containers.types import ContainerInstance, Sandbox
 from decube.parts.orchestrator.agent.runtime.plan import (
-    Health,
-    Plan,
-    Start,
-    StartPod,
-    Stop,
-    StopPod,
-    has_ended,
-    plan,
+    ProbeResult,
+    StartContainer,
+    StartSandbox,
+    StopContainer,
+    StopSandbox,
+    SyncPlan,
+    is_finished,
+    plan_sync,
 )
-from decube.parts.orchestrator.agent.runtime.state import FAILURES, IMAGE, Runs
+from decube.parts.orchestrator.agent.runtime.state import (
+    FAILURES_ANNOTATION,
+    IMAGE_ANNOTATION,
+    PodRuntimeState,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Container, ContainerRestartRule, Pod
 
 NOW_NS = 10**18
-HEALTHY = Health()
+HEALTHY = ProbeResult()
 State = Literal["created", "running", "exited", "unknown"]
-Object = dict[str, Any]
-SIDECAR = {"name": "side", "restartPolicy": "Always"}
+SIDECAR: Container = {"name": "side", "restartPolicy": "Always"}
 
 
-def pod(*mains: str, policy: str = "Always", inits: tuple[dict[str, str], ...] = ()) -> Object:
-    containers = [{"name": name} for name in mains]
+def pod(*mains: str, policy: str = "Always", inits: tuple[Container, ...] = ()) -> Pod:
+    containers: list[Container] = [{"name": name} for name in mains]
     return {"spec": {"restartPolicy": policy, "containers": containers, "initContainers": [*inits]}}
 
 
@@ -44,8 +50,10 @@ def sandbox(attempt: int = 0, *, is_ready: bool = True) -> Sandbox:
     )
 
 
-def run(name: str, state: State = "running", code: int = 0, **rest: object) -> ContainerInstance:
-    values: Object = {
+def instance(
+    name: str, state: State = "running", code: int = 0, **rest: object
+) -> ContainerInstance:
+    values: dict[str, Any] = {
         "id": f"{name}-{rest.get('attempt', 0)}",
         "sandbox_id": "p0",
         "attempt": 0,
@@ -57,59 +65,59 @@ def run(name: str, state: State = "running", code: int = 0, **rest: object) -> C
     return ContainerInstance(name=name, state=state, exit_code=code, **values)
 
 
-def steps(
-    item: Object, *runs: ContainerInstance, pods: tuple[Sandbox, ...] | None = None
+def actions(
+    target: Pod, *instances: ContainerInstance, sandboxes: tuple[Sandbox, ...] | None = None
 ) -> list[str]:
-    found = planned(item, *runs, pods=pods)
-    return [name_of(step) for step in found.steps]
+    plan = planned(target, *instances, sandboxes=sandboxes)
+    return [name_of(action) for action in plan.actions]
 
 
 def planned(
-    item: Object,
-    *runs: ContainerInstance,
-    pods: tuple[Sandbox, ...] | None = None,
-    health: Health = HEALTHY,
-) -> Plan:
-    sandboxes = [sandbox()] if pods is None else [*pods]
-    return plan(item, Runs(sandboxes, [*runs]), lambda _: health, NOW_NS)
+    target: Pod,
+    *instances: ContainerInstance,
+    sandboxes: tuple[Sandbox, ...] | None = None,
+    health: ProbeResult = HEALTHY,
+) -> SyncPlan:
+    all_sandboxes = [sandbox()] if sandboxes is None else [*sandboxes]
+    return plan_sync(target, PodRuntimeState(all_sandboxes, [*instances]), lambda _: health, NOW_NS)
 
 
-def name_of(step: object) -> str:
-    if isinstance(step, StartPod):
-        return f"pod {step.attempt}"
-    if isinstance(step, Start):
-        return f"start {step.container['name']}"
-    if isinstance(step, Stop):
-        return f"stop {step.run.name}"
-    assert isinstance(step, StopPod)
+def name_of(action: object) -> str:
+    if isinstance(action, StartSandbox):
+        return f"pod {action.attempt}"
+    if isinstance(action, StartContainer):
+        return f"start {action.container['name']}"
+    if isinstance(action, StopContainer):
+        return f"stop {action.instance.name}"
+    assert isinstance(action, StopSandbox)
     return "end"
 
 
 def test_a_pod_starts_before_its_containers() -> None:
-    assert steps(pod("a"), pods=()) == ["pod 0"]
-    assert steps(pod("a", "b")) == ["start a", "start b"]
-    assert steps(pod("a", "b"), run("a")) == ["start b"]
-    assert steps(pod("a"), run("a")) == []
+    assert actions(pod("a"), sandboxes=()) == ["pod 0"]
+    assert actions(pod("a", "b")) == ["start a", "start b"]
+    assert actions(pod("a", "b"), instance("a")) == ["start b"]
+    assert actions(pod("a"), instance("a")) == []
 
 
 def test_init_containers_run_one_after_the_other() -> None:
-    item = pod("main", inits=({"name": "one"}, {"name": "two"}))
-    assert steps(item) == ["start one"]
-    assert steps(item, run("one")) == []
-    assert steps(item, run("one", "exited")) == ["start two"]
-    assert steps(item, run("one", "exited"), run("two", "exited")) == ["start main"]
+    target = pod("main", inits=({"name": "one"}, {"name": "two"}))
+    assert actions(target) == ["start one"]
+    assert actions(target, instance("one")) == []
+    assert actions(target, instance("one", "exited")) == ["start two"]
+    assert actions(target, instance("one", "exited"), instance("two", "exited")) == ["start main"]
     # They are not repeated if the runtime has forgotten them.
-    assert steps(item, run("main")) == []
+    assert actions(target, instance("main")) == []
 
 
 def test_a_sidecar_starts_before_the_others_and_stops_after_them() -> None:
-    item = pod("main", policy="Never", inits=(SIDECAR,))
-    assert steps(item) == ["start side"]
-    waiting = planned(item, run("side"), health=Health(has_started=False))
-    assert waiting.steps == []
-    assert steps(item, run("side")) == ["start main"]
-    assert steps(item, run("side"), run("main", "exited")) == ["stop side"]
-    assert steps(item, run("side", "exited"), run("main", "exited")) == ["end"]
+    target = pod("main", policy="Never", inits=(SIDECAR,))
+    assert actions(target) == ["start side"]
+    waiting = planned(target, instance("side"), health=ProbeResult(has_started=False))
+    assert waiting.actions == []
+    assert actions(target, instance("side")) == ["start main"]
+    assert actions(target, instance("side"), instance("main", "exited")) == ["stop side"]
+    assert actions(target, instance("side", "exited"), instance("main", "exited")) == ["end"]
 
 
 @pytest.mark.parametrize(
@@ -117,81 +125,92 @@ def test_a_sidecar_starts_before_the_others_and_stops_after_them() -> None:
     [("Always", 0, True), ("OnFailure", 0, False), ("OnFailure", 1, True), ("Never", 1, False)],
 )
 def test_policies_decide_about_restarts(policy: str, code: int, repeats: bool) -> None:  # noqa: FBT001
-    item, ended = pod("a", policy=policy), run("a", "exited", code)
-    assert steps(item, ended) == (["start a"] if repeats else ["end"])
-    assert has_ended(item, Runs([sandbox()], [ended])) is not repeats
+    target, exited = pod("a", policy=policy), instance("a", "exited", code)
+    assert actions(target, exited) == (["start a"] if repeats else ["end"])
+    assert is_finished(target, PodRuntimeState([sandbox()], [exited])) is not repeats
 
 
 def test_containers_that_end_often_wait_longer() -> None:
     waits = []
     for failures in range(8):
-        found = planned(pod("a"), run("a", "exited", 1, annotations={FAILURES: str(failures)}))
-        waits.append(found.again_s)
-        assert bool(found.steps) is (found.again_s is None)
+        plan = planned(
+            pod("a"), instance("a", "exited", 1, annotations={FAILURES_ANNOTATION: str(failures)})
+        )
+        waits.append(plan.requeue_after_s)
+        assert bool(plan.actions) is (plan.requeue_after_s is None)
     assert waits == [None, 10, 20, 40, 80, 160, 300, 300]
-    steady = run("a", "exited", 1, annotations={FAILURES: "5"}, started_ns=NOW_NS - 10**12)
-    assert planned(pod("a"), steady).steps
-    # It seemed steady, because such a run has no time at which it started.
-    unable = run("a", "exited", 128, annotations={FAILURES: "5"}, started_ns=0)
-    assert planned(pod("a"), unable).again_s == 160
+    steady = instance(
+        "a", "exited", 1, annotations={FAILURES_ANNOTATION: "5"}, started_ns=NOW_NS - 10**12
+    )
+    assert planned(pod("a"), steady).actions
+    # It seemed steady, because such an instance has no start time.
+    unable = instance("a", "exited", 128, annotations={FAILURES_ANNOTATION: "5"}, started_ns=0)
+    assert planned(pod("a"), unable).requeue_after_s == 160
 
 
 def test_a_clock_that_was_set_back_delays_no_container() -> None:
     """The pause lasted until the clock was as late again."""
-    failed = run("a", "exited", 1, annotations={FAILURES: "5"}, finished_ns=NOW_NS + 3600 * 10**9)
-    assert planned(pod("a"), failed).steps
+    failed = instance(
+        "a", "exited", 1, annotations={FAILURES_ANNOTATION: "5"}, finished_ns=NOW_NS + 3600 * 10**9
+    )
+    assert planned(pod("a"), failed).actions
 
 
 def test_a_broken_container_is_stopped() -> None:
-    found = planned(pod("a"), run("a"), health=Health(fault="failed liveness probe"))
-    assert [name_of(step) for step in found.steps] == ["stop a"]
+    plan = planned(pod("a"), instance("a"), health=ProbeResult(failure="failed liveness probe"))
+    assert [name_of(action) for action in plan.actions] == ["stop a"]
 
 
 def test_after_a_reboot_all_containers_start_again() -> None:
-    item = pod("a", inits=({"name": "one"},))
-    old = (run("one", "exited"), run("a", "exited", 255))
-    assert steps(item, *old, pods=(sandbox(is_ready=False),)) == ["pod 1"]
-    pods = (sandbox(is_ready=False), sandbox(1))
-    assert steps(item, *old, pods=pods) == ["start one"]
+    target = pod("a", inits=({"name": "one"},))
+    old = (instance("one", "exited"), instance("a", "exited", 255))
+    assert actions(target, *old, sandboxes=(sandbox(is_ready=False),)) == ["pod 1"]
+    sandboxes = (sandbox(is_ready=False), sandbox(1))
+    assert actions(target, *old, sandboxes=sandboxes) == ["start one"]
 
 
 def test_a_failed_init_container_can_end_the_pod() -> None:
-    item = pod("a", policy="Never", inits=({"name": "one"},))
-    assert steps(item, run("one", "exited", 1)) == ["end"]
+    target = pod("a", policy="Never", inits=({"name": "one"},))
+    assert actions(target, instance("one", "exited", 1)) == ["end"]
 
 
 def test_an_ephemeral_container_starts_once_and_does_not_wait() -> None:
-    item = pod("a", inits=({"name": "broken"},))
-    item["spec"]["ephemeralContainers"] = [{"name": "shell"}]
-    assert steps(item, run("broken")) == ["start shell"]
-    assert steps(item, run("broken"), run("shell", "exited", 1)) == []
+    target = pod("a", inits=({"name": "broken"},))
+    target["spec"]["ephemeralContainers"] = [{"name": "shell"}]
+    assert actions(target, instance("broken")) == ["start shell"]
+    assert actions(target, instance("broken"), instance("shell", "exited", 1)) == []
 
 
 def test_a_container_with_another_image_starts_again() -> None:
     """`kubectl set image` had no effect on a running pod."""
-    item, old = pod("a", policy="Never"), {IMAGE: "web:1"}
-    item["spec"]["containers"][0]["image"] = "web:1"
-    assert steps(item, run("a", annotations=old)) == []
-    item["spec"]["containers"][0]["image"] = "web:2"
-    assert steps(item, run("a", annotations=old)) == ["stop a"]
-    assert steps(item, run("a", "exited", 137, annotations=old)) == ["start a"]
+    target, old = pod("a", policy="Never"), {IMAGE_ANNOTATION: "web:1"}
+    target["spec"]["containers"][0]["image"] = "web:1"
+    assert actions(target, instance("a", annotations=old)) == []
+    target["spec"]["containers"][0]["image"] = "web:2"
+    assert actions(target, instance("a", annotations=old)) == ["stop a"]
+    assert actions(target, instance("a", "exited", 137, annotations=old)) == ["start a"]
 
 
 def test_a_container_can_have_its_own_rules_for_restarts() -> None:
-    item = pod("a")
-    rule = {"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}
-    item["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
-    assert steps(item, run("a", "exited", 42)) == ["start a"]
-    assert steps(item, run("a", "exited", 1)) == ["end"]
+    target = pod("a")
+    rule: ContainerRestartRule = {
+        "action": "Restart",
+        "exitCodes": {"operator": "In", "values": [42]},
+    }
+    target["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+    assert actions(target, instance("a", "exited", 42)) == ["start a"]
+    assert actions(target, instance("a", "exited", 1)) == ["end"]
 
 
 def test_containers_stop_when_their_pod_has_lost_its_network() -> None:
     """They ran on next to their successors."""
     lost = (sandbox(is_ready=False),)
-    assert steps(pod("a"), run("a"), pods=lost) == ["stop a"]
-    assert steps(pod("a"), run("a", "exited", 137), pods=lost) == ["pod 1"]
+    assert actions(pod("a"), instance("a"), sandboxes=lost) == ["stop a"]
+    assert actions(pod("a"), instance("a", "exited", 137), sandboxes=lost) == ["pod 1"]
 
 
 def test_finished_work_is_not_repeated_after_a_reboot() -> None:
-    item, pods = pod("a", "b", policy="OnFailure"), (sandbox(is_ready=False), sandbox(1))
-    assert steps(item, run("a", "exited"), run("b", "exited", 255), pods=pods) == ["start b"]
+    target, sandboxes = pod("a", "b", policy="OnFailure"), (sandbox(is_ready=False), sandbox(1))
+    assert actions(
+        target, instance("a", "exited"), instance("b", "exited", 255), sandboxes=sandboxes
+    ) == ["start b"]

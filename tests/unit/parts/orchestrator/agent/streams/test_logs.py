@@ -10,8 +10,8 @@ import pytest
 
 from decube.containers.types import Image
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.agent.garbage_collection import _rotate, chosen
-from decube.parts.orchestrator.agent.runtime.log_tail import start_of
+from decube.parts.orchestrator.agent.garbage_collection import _rotate, images_to_remove
+from decube.parts.orchestrator.agent.runtime.logs import tail_offset
 from decube.parts.orchestrator.agent.streams.logs import read_wanted, shown
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def test_wrong_parameters_are_refused() -> None:
 def test_the_last_lines_are_found(number: int) -> None:
     lines = [f"line {place}\n".encode() for place in range(10_000)]
     file = io.BytesIO(b"".join(lines))
-    file.seek(start_of(file, number))
+    file.seek(tail_offset(file, number))
     assert file.read() == b"".join(lines[max(0, len(lines) - number) :] if number else [])
 
 
@@ -72,5 +72,5 @@ def test_old_logs_are_removed(tmp_path: Path) -> None:
 def test_images_go_in_the_order_of_their_last_use() -> None:
     images = [Image(id=name, names=(), size_bytes=100, user="", is_pinned=False) for name in "abc"]
     used = {"a": 3.0, "b": 1.0, "c": 2.0}
-    assert [one.id for one in chosen(images, used, 150)] == ["b", "c"]
-    assert chosen(images, used, 0) == []
+    assert [one.id for one in images_to_remove(images, used, 150)] == ["b", "c"]
+    assert images_to_remove(images, used, 0) == []
