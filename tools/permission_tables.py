@@ -115,7 +115,7 @@ def routes(*, optional: bool = False) -> list[tuple[str, str, RoutePermission]]:
     described = [each for part in parts(optional=optional) if (each := part.rest(streams))]
     handlers = [handler for each in described for handler in each.handlers]
     if optional:
-        handlers += MubeRoutes(_NOTHING, _NOTHING, SystemClock()).handlers()
+        handlers += RestRoutes(MubeRoutes(_NOTHING, _NOTHING, SystemClock())).handlers
     return [
         (
             min(str(name) for name in handler.http_methods),

@@ -11,9 +11,6 @@ from decube.client.access import KUBERNETES
 from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
 from decube.serving.part import Part
-from decube.serving.rest.parameters import (
-    Path,
-)
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routes import RestRoutes, RestStreams
 from decube.serving.rest.routing import get

@@ -40,12 +40,11 @@ from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import UsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
-from decube.serving.rest.routes import Description, RestRoutes, RestStreams
+from decube.serving.rest.routes import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence
 
-    from litestar.handlers import HTTPRouteHandler
     from litestar.types import ASGIApp
 
     from decube.access.always_on import AlwaysOn
@@ -118,19 +117,13 @@ class OrchestratorPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the Kubernetes API for web pages, and Mube's routes. They are not described."""
-        return RestRoutes(
-            handlers=self._registry_handlers(),
-            description=Description(operations=(), types=()),
-            mounts={"/kubernetes": cast("ASGIApp", self.api)},
-        )
-
-    def _registry_handlers(self) -> list[HTTPRouteHandler]:
+        mounts = {"/kubernetes": cast("ASGIApp", self.api)}
         if self._registry is None:
-            return []
+            return RestRoutes(mounts=mounts)
         # Most servers do not need this module.
         from decube.parts.orchestrator.node_registry.rest import MubeRoutes  # noqa: PLC0415
 
-        return MubeRoutes(self._registry, self._resources, self._clock).handlers()
+        return RestRoutes(MubeRoutes(self._registry, self._resources, self._clock), mounts=mounts)
 
     def tasks(self) -> Sequence[Task]:
         """Return what runs beside the API."""

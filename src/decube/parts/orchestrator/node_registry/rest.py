@@ -7,8 +7,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 import msgspec
-from litestar import get, post
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.parts.orchestrator.model.errors import StatusError
@@ -29,10 +27,9 @@ from decube.parts.orchestrator.registry.storage.node_leases import (
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response
+from decube.serving.rest.routing import get, post
 
 if TYPE_CHECKING:
-    from litestar.handlers import HTTPRouteHandler
-
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Node
@@ -54,19 +51,12 @@ class MubeRoutes:
         self._clock = clock
         self._started = clock.now()
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return the route handlers for the REST application."""
-        may_report = needs("update", "nodes/status", group="")
-        return [
-            get("/healthz", opt=PUBLIC_ROUTE)(self.health),
-            get("/api/v1/nodes", opt=needs("list", "nodes", group=""))(self.list_nodes),
-            post("/api/v1/nodes/heartbeat", opt=may_report)(self.heartbeat),
-        ]
-
+    @get("/healthz", PUBLIC_ROUTE, documented=False, ignores_query=True)
     async def health(self) -> ASGIApp:
         """Report that the server is up."""
         return _json(_OK, {"status": "ok"})
 
+    @get("/api/v1/nodes", needs("list", "nodes", group=""), documented=False, ignores_query=True)
     async def list_nodes(self) -> ASGIApp:
         """Return all registered nodes, sorted by name."""
         nodes = [self._inventory.nodes[name] for name in sorted(self._inventory.nodes)]
@@ -75,7 +65,13 @@ class MubeRoutes:
         ]
         return _json(_OK, {"items": items})
 
-    async def heartbeat(self, scope: Scope, body: RawBody) -> ASGIApp:
+    @post(
+        "/api/v1/nodes/heartbeat",
+        needs("update", "nodes/status", group=""),
+        documented=False,
+        ignores_query=True,
+    )
+    async def heartbeat(self, scope: Scope, body: bytes) -> ASGIApp:
         """Record a node's heartbeat in its Node."""
         try:
             sent = msgspec.json.decode(body, type=Heartbeat)
