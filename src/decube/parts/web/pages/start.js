@@ -1,6 +1,6 @@
 // The start of the page: shows the view that the address names, next to the navigation.
 import { html, render, useEffect, useState } from "./core/html.js";
-import { areKeysOn, followKeys, PLACES, setKeysOn } from "./core/keys.js";
+import { areKeysOn, followKeys, SHORTCUTS, setKeysOn } from "./core/keys.js";
 import { takeReturned } from "./core/provider.js";
 import { useRoute } from "./core/router.js";
 import { useSession } from "./core/session.js";
@@ -45,7 +45,7 @@ const keys = () => import("./views/keys.js");
 const object = () => import("./views/object.js");
 const objects = () => import("./views/objects.js");
 
-/** By the first part of the path: the view of a list, and that of one of its members. */
+/** The list view and the detail view, by the first segment of the path. */
 const VIEWS = {
   "": [Overview],
   clusters: [Clusters],
@@ -80,7 +80,7 @@ function Page() {
   }, [path.join("/")]);
   const View = viewOf(path);
   const session = useSession();
-  // No view keeps what another user read. The sign-in stays, to say why a token was refused.
+  // No view keeps what another user read. The sign-in stays, to say why a token was rejected.
   const key = path[0] === "sign-in" ? "sign-in" : `${session} ${path.slice(0, 3).join("/")}`;
   return html`
     ${
@@ -90,7 +90,7 @@ function Page() {
     }
     <dialog id="shortcuts" aria-label="Shortcuts"><h2>Shortcuts</h2>
       <dl class="facts">
-        ${PLACES.map(
+        ${SHORTCUTS.map(
           ([letter, , name]) => html`<div key=${letter}>
             <dt><kbd>g</kbd> <kbd>${letter}</kbd></dt><dd>${name}</dd></div>`,
         )}
@@ -102,7 +102,7 @@ function Page() {
       <form method="dialog"><button autofocus>Close</button></form></dialog>`;
 }
 
-// Identity providers add their answer to the address.
+// Identity providers add their response to the URL.
 takeReturned();
 startSide();
 followKeys();

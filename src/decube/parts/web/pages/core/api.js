@@ -4,7 +4,7 @@ import { setToken, token } from "./session.js";
 /** The path of the page, so that everything works below a prefix of a proxy. */
 export const base = new URL(".", document.baseURI).pathname;
 
-/** An error of the server, or of the way to it. */
+/** An error of the server, or of the network. */
 export class Failure extends Error {
   /**
    * @param {number} status 0 if there was no response
@@ -23,15 +23,15 @@ export class Failure extends Error {
   }
 }
 
-/** Whether the server answered with an error. A watch then starts with a new list. @param {unknown} error */
-export function isRefusal(error) {
+/** Whether the server responded with an error. A watch then starts with a new list. @param {unknown} error */
+export function isServerError(error) {
   return error instanceof Failure && error.status !== 0;
 }
 
-/** What is closed without a session, also while access control is off. */
+/** The paths that need a session, also while access control is off. */
 const CLOSED = /^(kubernetes|api\/v1\/(jobs|runs|schedules|executors))\b/;
 
-/** Throw a failure if the server would refuse a request without a session. @param {string} path */
+/** Throw a failure if the server would reject a request without a session. @param {string} path */
 export function checkOpen(path) {
   if (!token() && CLOSED.test(path)) throw new Failure(401, "this needs a sign-in");
 }
@@ -86,16 +86,16 @@ async function failureOf(response) {
   const text = await response.text();
   try {
     const body = JSON.parse(text);
-    // Kubernetes' API answers with a Status.
+    // Kubernetes' API responds with a Status.
     const error = body.error ?? body;
     if (error.message) return new Failure(response.status, error.message, error.details?.hint);
   } catch {
-    // A proxy answered with a page.
+    // A proxy responded with HTML.
   }
   return new Failure(response.status, `the server answered with status ${response.status}`);
 }
 
-/** End the session of this tab, also if the server does not answer. */
+/** End the session of this tab, also if the server does not respond. */
 export async function signOut() {
   try {
     await call("api/v1/web/sessions", { method: "DELETE" });

@@ -1,4 +1,4 @@
-// What every view uses to draw: `html` templates without a compiler, and hooks.
+// The rendering library of all views: `html` templates without a compiler, and hooks.
 
 import htm from "../libraries/htm.js";
 import { h } from "../libraries/preact.js";

@@ -6,7 +6,7 @@ const AFTER_G_MS = 1_000;
 const OFF = "decube.no-shortcuts";
 
 /** @type {[string, string, string][]} the letter after g, the view, and its name */
-export const PLACES = [
+export const SHORTCUTS = [
   ["o", "#/", "Overview"],
   ["p", "#/kubernetes/core/pods", "Pods"],
   ["d", "#/kubernetes/apps/deployments", "Deployments"],
@@ -43,8 +43,8 @@ export function followKeys() {
       /^(INPUT|TEXTAREA|SELECT)$/.test(target.tagName) || target.closest(".terminal") !== null;
     if (event.key === "Escape" && isTyping) target.blur();
     if (isTyping || event.ctrlKey || event.metaKey || event.altKey || !areKeysOn()) return;
-    const place = PLACES.find(([letter]) => letter === event.key);
-    if (place && performance.now() - lastG < AFTER_G_MS) go(addressOf(place[1]));
+    const shortcut = SHORTCUTS.find(([letter]) => letter === event.key);
+    if (shortcut && performance.now() - lastG < AFTER_G_MS) go(addressOf(shortcut[1]));
     else if (event.key === "/") document.getElementById("search")?.focus();
     else if (event.key === "?") showHelp();
     else if (event.key === "j" || event.key === "k") move(event.key === "j" ? 1 : -1);
@@ -55,9 +55,9 @@ export function followKeys() {
   addEventListener("keydown", pressed);
 }
 
-/** Servers without the Kubernetes API have other pods. @param {string} place */
-function addressOf(place) {
-  return place.endsWith("/pods") && !has("kubernetes") ? "#/pods" : place;
+/** Servers without the Kubernetes API have other pods. @param {string} target */
+function addressOf(target) {
+  return target.endsWith("/pods") && !has("kubernetes") ? "#/pods" : target;
 }
 
 /** Focus the next row. @param {number} by */

@@ -38,7 +38,7 @@ class Kinds extends Source {
   /** @param {string} resource @param {string} group */
   find(resource, group) {
     const known = this.isLoaded ? this.all : COMMON;
-    return known.find((one) => one.resource === resource && one.group === group);
+    return known.find((candidate) => candidate.resource === resource && candidate.group === group);
   }
 }
 
@@ -46,18 +46,20 @@ class Kinds extends Source {
 function kindsOf(group) {
   // The preferred version comes first. Some resources are only in others.
   const all = group.versions.flatMap(({ version, resources }) =>
-    resources.filter((one) => one.verbs?.includes("list")).map((one) => ({ ...one, version })),
+    resources
+      .filter((entry) => entry.verbs?.includes("list"))
+      .map((entry) => ({ ...entry, version })),
   );
   return all
-    .filter((one, place) => all.findIndex((other) => other.resource === one.resource) === place)
-    .map((one) => ({
+    .filter((entry, index) => all.findIndex((other) => other.resource === entry.resource) === index)
+    .map((entry) => ({
       group: group.metadata.name ?? "",
-      version: one.version,
-      resource: one.resource,
-      kind: one.responseKind.kind,
-      isNamespaced: one.scope === "Namespaced",
-      verbs: one.verbs,
-      shortNames: one.shortNames ?? [],
+      version: entry.version,
+      resource: entry.resource,
+      kind: entry.responseKind.kind,
+      isNamespaced: entry.scope === "Namespaced",
+      verbs: entry.verbs,
+      shortNames: entry.shortNames ?? [],
     }));
 }
 

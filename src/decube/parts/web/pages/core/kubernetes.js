@@ -1,12 +1,12 @@
 // Kubernetes' API, which the server also serves for this page.
-import { call, Failure, isRefusal } from "./api.js";
+import { call, Failure, isServerError } from "./api.js";
 import { lines } from "./lines.js";
 import { Source, shared } from "./source.js";
 
 const METADATA = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
 const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const END = "k8s.io/initial-events-end";
-/** A watch with these begins with what exists, up to a bookmark with the annotation `END`. */
+/** A watch with these parameters starts with the existing objects, up to a bookmark with the annotation `END`. */
 const FROM_NOW = { sendInitialEvents: "true", resourceVersionMatch: "NotOlderThan" };
 
 /**
@@ -41,8 +41,8 @@ const FROM_NOW = { sendInitialEvents: "true", resourceVersionMatch: "NotOlderTha
 /** @param {Pick<Kind, "group" | "version" | "resource">} kind */
 export function pathOf({ group, version, resource }, namespace = "", name = "") {
   const root = group ? `apis/${group}/${version}` : `api/${version}`;
-  const place = namespace ? `/namespaces/${encodeURIComponent(namespace)}` : "";
-  return `kubernetes/${root}${place}/${resource}${name && `/${encodeURIComponent(name)}`}`;
+  const scope = namespace ? `/namespaces/${encodeURIComponent(namespace)}` : "";
+  return `kubernetes/${root}${scope}/${resource}${name && `/${encodeURIComponent(name)}`}`;
 }
 
 /**
@@ -83,8 +83,8 @@ function shown({
 }
 
 /**
- * Return a value with the parts of an earlier one that are equal. Rows that arrive together have their
- * common texts once, and without this a list would grow while its rows change.
+ * Return a value that shares its equal parts with the previous one. Rows of one response share their
+ * common strings, and without this a list would grow while its rows change.
  * @template T
  * @param {any} before @param {T} value
  * @returns {T}
@@ -133,7 +133,9 @@ export class Table extends Source {
 
   /** Return the cell of a row in a column. @param {Row} row @param {string} column */
   cell(row, column) {
-    return String(row.cells[this.columns.findIndex((one) => one.name === column)] ?? "");
+    return String(
+      row.cells[this.columns.findIndex((definition) => definition.name === column)] ?? "",
+    );
   }
 
   /** @param {AbortSignal} signal */
@@ -147,7 +149,7 @@ export class Table extends Source {
     try {
       await this.#watch(batches, isNew ? new Map() : this.rows);
     } catch (error) {
-      if (isRefusal(error)) this.revision = "";
+      if (isServerError(error)) this.revision = "";
       throw error;
     }
   }
@@ -210,7 +212,7 @@ export function table(kind, namespace = "", selector = "", fields = "") {
 }
 
 /** One object, kept current by a watch. */
-export class One extends Source {
+export class WatchedObject extends Source {
   /** @type {any} null if it does not exist any more */
   object = null;
 

@@ -1,15 +1,15 @@
 // Streams of JSON lines. Browsers open six connections to a server for all their windows, but hundreds
-// of WebSockets, so a stream is one if the way to the server allows it.
+// of WebSockets, so a stream uses a WebSocket if no proxy prevents it.
 import { base, checkOpen, request } from "./api.js";
 import { headerProtocols } from "./session.js";
 
-/** Whether WebSockets reach the server, null until that is known. A proxy can refuse them. */
+/** Whether WebSockets reach the server, null until that is known. A proxy can reject them. */
 let arePassed = /** @type {boolean | null} */ (null);
 
 /** @typedef {{accept?: string, signal: AbortSignal}} Options */
 
 /**
- * Open a WebSocket for a stream. Return null if it cannot be opened; a normal request learns why.
+ * Open a WebSocket for a stream. Return null if it cannot be opened; a normal request then gets the error.
  * @param {string} path @param {Options} options
  * @returns {Promise<ReadableStream<Uint8Array> | null>}
  */
@@ -21,7 +21,7 @@ function opened(path, { accept, signal }) {
   return new Promise((done) => {
     /** @type {ReadableStreamDefaultController<Uint8Array>} */
     let controller;
-    // It does not wait for the server's goodbye, which a broken connection never brings.
+    // It does not wait for the closing handshake, which a broken connection never completes.
     const close = () => {
       signal.removeEventListener("abort", end);
       socket.onopen = socket.onmessage = socket.onclose = null;
@@ -55,7 +55,7 @@ async function bodyOf(path, options) {
     return stream;
   }
   const response = await request(path, options);
-  // The server answers. After a WebSocket that worked, this only means that it has just returned.
+  // The server is up. If WebSockets worked before, it has only just come back.
   arePassed ??= false;
   return /** @type {ReadableStream<Uint8Array>} */ (response.body);
 }

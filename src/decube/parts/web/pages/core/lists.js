@@ -4,7 +4,7 @@ import { server } from "./server.js";
 import { Source, shared } from "./source.js";
 
 const PAGES_MAX = 10;
-/** Lists that show facts of others. */
+/** Lists that must also reload when another list changes. */
 const ALSO = { executors: ["runs"] };
 
 /** @template T */
@@ -63,9 +63,9 @@ export class List extends Source {
     for (let page = 0; page === 0 || (next && page < PAGES_MAX); page += 1) {
       const query = new URLSearchParams(this.query);
       if (next) query.set("continue", next);
-      const answer = await call(`api/v1/${this.resource}?${query}`, { signal });
-      items.push(...answer[this.resource]);
-      next = answer.continue ?? "";
+      const response = await call(`api/v1/${this.resource}?${query}`, { signal });
+      items.push(...response[this.resource]);
+      next = response.continue ?? "";
     }
     this.items = items;
     this.isCut = next !== "";
@@ -74,7 +74,7 @@ export class List extends Source {
 }
 
 /** @type {(name: string, make: () => List<any>) => List<any>} */
-const known = shared();
+const sharedList = shared();
 
 /**
  * Return the list that all views share.
@@ -83,7 +83,7 @@ const known = shared();
  * @returns {List<any>}
  */
 export function list(resource, query = "") {
-  return known(`${resource}?${query}`, () => new List(resource, query));
+  return sharedList(`${resource}?${query}`, () => new List(resource, query));
 }
 
 /** The role of the server and its peers, as a list with one item. @extends {List<any>} */
@@ -96,5 +96,5 @@ class Replication extends List {
 }
 
 export function replication() {
-  return known("replication", () => new Replication("replication", ""));
+  return sharedList("replication", () => new Replication("replication", ""));
 }

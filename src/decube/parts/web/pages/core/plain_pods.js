@@ -1,5 +1,5 @@
 // Pods of a server without the Kubernetes API, kept current by a watch of the REST API.
-import { isRefusal } from "./api.js";
+import { isServerError } from "./api.js";
 import { lines } from "./lines.js";
 import { Source, shared } from "./source.js";
 
@@ -33,7 +33,7 @@ class PlainPods extends Source {
     try {
       await this.#watch(lines(`api/v1/pods?${query}`, { signal }), pods);
     } catch (error) {
-      if (isRefusal(error)) this.#version = "";
+      if (isServerError(error)) this.#version = "";
       throw error;
     }
   }
@@ -67,8 +67,8 @@ function placeOf({ namespace, name }) {
 }
 
 /** @type {(name: string, make: () => PlainPods) => PlainPods} */
-const known = shared();
+const sharedPods = shared();
 
 export function plainPods() {
-  return known("", () => new PlainPods());
+  return sharedPods("", () => new PlainPods());
 }

@@ -1,11 +1,11 @@
-// The sign-in at an identity provider: the tab goes there, and comes back with a code.
+// The OIDC authorization code flow: the tab is redirected to the provider, and returns with a code.
 import { call } from "./api.js";
 import { setToken } from "./session.js";
 
-/** What only this tab knows, so that nobody can sign it in as somebody else. */
+/** The storage key of state, nonce and PKCE verifier, which bind the sign-in to this tab. */
 const KEPT = "decube.sign-in";
 
-/** The address of the page without its view, to which the provider returns. */
+/** The redirect URI: the URL of the page without its fragment. */
 const page = new URL(".", document.baseURI).href;
 
 /** @typedef {{issuer: string, name: string}} Provider */
@@ -15,7 +15,7 @@ export async function providers() {
   return (await call("api/v1/web/providers")).providers;
 }
 
-/** Leave for the page of a provider. @param {Provider} provider @param {string} back a view */
+/** Redirect to a provider. @param {Provider} provider @param {string} back a view */
 export async function leaveFor({ issuer, name }, back) {
   const started = await call("api/v1/web/sign-ins", { method: "POST", body: { issuer, page } });
   const { address, ...secrets } = started;
@@ -26,7 +26,7 @@ export async function leaveFor({ issuer, name }, back) {
 /** @type {URLSearchParams | null} */
 let returned = null;
 
-/** Take what a provider added to the address, which it then leaves at once. */
+/** Save the provider's query parameters, and remove them from the URL. */
 export function takeReturned() {
   const query = new URLSearchParams(location.search);
   if (!query.has("state") || !(query.has("code") || query.has("error"))) return;
@@ -34,12 +34,12 @@ export function takeReturned() {
   returned = query;
 }
 
-/** Whether this page was opened by a provider and has not used its answer yet. */
+/** Whether this page was opened by a provider and has not used its response yet. */
 export function hasReturned() {
   return returned !== null;
 }
 
-/** Use the provider's answer once, and return the view to go back to. Throws an error. */
+/** Use the provider's response once, and return the view to go back to. Throws an error. */
 export async function finish() {
   const query = returned;
   returned = null;

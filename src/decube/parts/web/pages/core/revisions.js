@@ -15,9 +15,9 @@ const EXACT_MS = 20_000;
  */
 function boundsOf(revision) {
   /** @type {Point[]} */
-  const snapshots = list("snapshots").items.map((one) => ({
-    revision: Number(one.etcd_revision || Number.NaN),
-    at: Date.parse(one.created_at),
+  const snapshots = list("snapshots").items.map((snapshot) => ({
+    revision: Number(snapshot.etcd_revision || Number.NaN),
+    at: Date.parse(snapshot.created_at),
   }));
   let after = /** @type {number | null} */ (null);
   let before = /** @type {number | null} */ (null);

@@ -1,4 +1,4 @@
-// The page and its filters are in the part of the address after #, so that they can be shared.
+// The page and its filters are in the URL's fragment, so that they can be shared.
 import { useLayoutEffect, useState } from "./html.js";
 
 /**

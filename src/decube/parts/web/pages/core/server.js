@@ -69,7 +69,7 @@ class Server extends Source {
     };
   }
 
-  /** Let all that show a list read it again. @param {string} resource */
+  /** Make all subscribers of a list reload it. @param {string} resource */
   notify(resource) {
     for (const reader of this.readers.get(resource) ?? []) reader();
   }
@@ -78,12 +78,12 @@ class Server extends Source {
   #keep({ time, state }) {
     this.state = state;
     this.isLoaded = true;
-    // The navigation shows the views of these.
+    // The navigation has entries for these APIs.
     document.body.dataset.apis = state.node.apis.join(" ");
     const at = Date.parse(time) / 1000;
     if (state.store.revision)
       this.revisions.push({ revision: state.store.revision, at: at * 1000 });
-    // Of a page that is open for long, the times become less exact.
+    // Old samples are thinned out while the page stays open.
     if (this.revisions.length > REVISIONS_MAX) {
       this.revisions = this.revisions.filter((_, place) => place % 2 === 0);
     }
@@ -94,8 +94,8 @@ class Server extends Source {
     const rate = (count) => Math.max(0, count(state) - count(before.state)) / (at - before.at);
     this.samples.push({
       at,
-      writes: rate((one) => one.store.commands ?? 0),
-      requests: rate((one) => one.requests),
+      writes: rate((current) => current.store.commands ?? 0),
+      requests: rate((current) => current.requests),
       bytes: state.store.db_size_in_use_bytes ?? 0,
     });
     if (this.samples.length > SAMPLES_MAX) this.samples.shift();

@@ -29,19 +29,19 @@ export function onSession(listener) {
   return () => void listeners.delete(listener);
 }
 
-/** Draw a view again after each sign-in and sign-out. Returns their number. */
+/** Render a component again after each sign-in and sign-out. Returns their number. */
 export function useSession() {
   const [, draw] = useState(changes);
   useLayoutEffect(() => onSession(() => draw(changes)), []);
   return changes;
 }
 
-/** Encode a header as a protocol, because browsers send no headers with WebSockets. @param {string} text */
+/** Encode a header as a subprotocol, because browsers send no headers with WebSockets. @param {string} text */
 function encoded(text) {
   return btoa(text).replace(/=+$/, "").replaceAll("+", "-").replaceAll("/", "_");
 }
 
-/** The protocols that stand for headers. @param {string} [accept] @returns {string[]} */
+/** The WebSocket subprotocols that carry headers. @param {string} [accept] @returns {string[]} */
 export function headerProtocols(accept) {
   const used = token();
   return [

@@ -1,12 +1,12 @@
-// Data that changes while it is shown. A source runs while something shows it.
+// Live data sources. A source runs while at least one component subscribes to it.
 import { useLayoutEffect, useState } from "./html.js";
 import { onSession } from "./session.js";
 
-/** Another view often shows the same data in a moment. */
+/** How long a source without subscribers keeps running, for the next view. */
 const KEPT_MS = 3_000;
 /** Browsers open few connections to a server, and hidden tabs share them. */
 const HIDDEN_MS = 1_000;
-/** Nobody reads faster. The first change of several is drawn at once. */
+/** The minimum time between renders. The first change of a burst is rendered at once. */
 const DRAWN_MS = 100;
 const AGAIN_MS_MIN = 500;
 const AGAIN_MS_MAX = 10_000;
@@ -52,7 +52,7 @@ export class Source {
   subscribe(listener) {
     this.listeners.add(listener);
     clearTimeout(this.ending);
-    // Only what is shown may be known to the document, which would keep it for ever.
+    // Only running sources may have listeners on the document, which would keep them in memory.
     if (this.listeners.size === 1) document.addEventListener("visibilitychange", this.#hidden);
     if (!this.running) this.#begin();
     return () => {
@@ -64,7 +64,7 @@ export class Source {
     };
   }
 
-  /** Draw everything that shows this source, a limited number of times a second. */
+  /** Render all subscribers, with a rate limit. */
   changed() {
     if (this.isScheduled) return;
     this.isScheduled = true;
@@ -114,7 +114,7 @@ export class Source {
         if (signal.aborted) return;
         this.failure = /** @type {any} */ (error);
         this.changed();
-        // Only another user, or another path, gets another answer.
+        // A retry would get the same response.
         if (this.failure && [401, 403, 404, 405].includes(this.failure.status)) return;
       }
       wait =
@@ -132,22 +132,22 @@ export class Source {
  */
 export function shared() {
   /** @type {Map<string, S>} */
-  const known = new Map();
-  onSession(() => known.clear());
+  const sources = new Map();
+  onSession(() => sources.clear());
   return (name, make) => {
-    const found = known.get(name) ?? make();
-    known.delete(name);
-    for (const [other, { running }] of known) {
-      if (known.size < SHARED_MAX) break;
-      if (!running) known.delete(other);
+    const source = sources.get(name) ?? make();
+    sources.delete(name);
+    for (const [other, { running }] of sources) {
+      if (sources.size < SHARED_MAX) break;
+      if (!running) sources.delete(other);
     }
-    known.set(name, found);
-    return found;
+    sources.set(name, source);
+    return source;
   };
 }
 
 /**
- * Draw a view again whenever a source changes.
+ * Render a component again whenever a source changes.
  * @template {Source} S
  * @param {S} source
  * @returns {S}

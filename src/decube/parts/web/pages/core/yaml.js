@@ -11,12 +11,12 @@ const WORDS = /^(?:y|n|yes|no|on|off|true|false|null|~)$/i;
 export function toYaml(value, indent = "") {
   if (Array.isArray(value)) {
     if (!value.length) return " []\n";
-    return `\n${value.map((one) => `${indent}-${item(one, indent)}`).join("")}`;
+    return `\n${value.map((element) => `${indent}-${item(element, indent)}`).join("")}`;
   }
   if (value !== null && typeof value === "object") {
-    const entries = Object.entries(value).filter(([, one]) => one !== undefined);
+    const entries = Object.entries(value).filter(([, element]) => element !== undefined);
     if (!entries.length) return " {}\n";
-    return `\n${entries.map(([key, one]) => entry(key, one, indent)).join("")}`;
+    return `\n${entries.map(([key, element]) => entry(key, element, indent)).join("")}`;
   }
   return typeof value === "string" ? text(value, indent) : ` ${JSON.stringify(value)}\n`;
 }

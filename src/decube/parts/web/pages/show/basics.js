@@ -1,11 +1,11 @@
-// Small pieces that all views use.
+// Small components and formatters that all views use.
 import { html } from "../core/html.js";
 import { to } from "../core/router.js";
 
 const PAIRS_MAX = 12;
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
-/** Whether the screen is one of a phone. */
+/** Whether the screen is as narrow as a phone's. */
 export function isNarrow() {
   return matchMedia("(max-width: 46rem)").matches;
 }
@@ -66,7 +66,7 @@ export function NotLoaded() {
 }
 
 /**
- * What a view shows instead of data that is missing.
+ * A placeholder while data loads, or the error if it cannot be loaded.
  * @param {{source: any, tools?: any, children?: any}} props `tools` can ask for other data
  */
 export function Waiting({ source: { failure, isLoaded }, tools, children }) {
@@ -84,7 +84,7 @@ export function signInAddress() {
   return to(["sign-in"], { back: location.hash.startsWith("#/sign-in") ? "" : location.hash });
 }
 
-/** Why a part of the page is closed. */
+/** Explains that a part of the page needs a sign-in. */
 export function SignInNote() {
   return html`<div class="note">
     <h2>Sign in to see this</h2>
@@ -99,7 +99,7 @@ export function Heading({ title, children }) {
     <h1>${title}</h1><div class="tools">${children}</div></header>`;
 }
 
-/** Labels or annotations. Of many, only the first are drawn at once. @param {{of: Record<string, string>}} props */
+/** Labels or annotations. A long list is collapsed at first. @param {{of: Record<string, string>}} props */
 export function Pairs({ of }) {
   const all = Object.entries(of ?? {});
   if (!all.length) return html`<span class="soft">none</span>`;
@@ -111,9 +111,11 @@ export function Pairs({ of }) {
   }</span>`;
 }
 
-/** @param {{facts: [string, any][]}} props */
-export function Facts({ facts }) {
-  const shown = facts.filter(([, value]) => value !== "" && value !== undefined && value !== null);
+/** @param {{entries: [string, any][]}} props */
+export function DescriptionList({ entries }) {
+  const shown = entries.filter(
+    ([, value]) => value !== "" && value !== undefined && value !== null,
+  );
   return html`<dl class="facts">
     ${shown.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}
   </dl>`;

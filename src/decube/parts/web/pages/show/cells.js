@@ -1,4 +1,4 @@
-// The cells of kubectl's tables. Their ages are texts of the moment when a row was sent.
+// The cells of kubectl's tables. Ages in them are relative to the time when the row was sent.
 import { html } from "../core/html.js";
 import { to } from "../core/router.js";
 import { State } from "./basics.js";
@@ -15,18 +15,18 @@ function momentOf(row, text) {
   return new Date(row.at - secondsOf(text) * 1000).toISOString();
 }
 
-/** @param {Row} row @param {number} place */
-function textOf(row, place) {
-  return String(row.cells[place] ?? "");
+/** @param {Row} row @param {number} index */
+function textOf(row, index) {
+  return String(row.cells[index] ?? "");
 }
 
 /**
  * Return a column of a table for a column of kubectl.
  * @param {{name: string, priority: number}} definition
- * @param {number} place
+ * @param {number} index
  * @returns {import("./table.js").Column<Row>}
  */
-export function columnOf({ name, priority }, place) {
+export function columnOf({ name, priority }, index) {
   const isExtra = priority > 0 && !["Node", "Message"].includes(name);
   if (name === "Age") {
     return {
@@ -42,37 +42,37 @@ export function columnOf({ name, priority }, place) {
     return {
       name,
       isExtra,
-      value: (row) => Math.round(secondsOf(textOf(row, place)) - row.at / 1000) || 0,
+      value: (row) => Math.round(secondsOf(textOf(row, index)) - row.at / 1000) || 0,
       text: () => "",
       width: 7,
       cell: (row) => {
-        const text = textOf(row, place);
+        const text = textOf(row, index);
         return secondsOf(text) >= 0 ? html`<${Age} of=${momentOf(row, text)} />` : text;
       },
     };
   }
-  const value = (row) => row.cells[place] ?? "";
-  if (name === "Restarts") return { name, isExtra, value, cell: (row) => restarts(row, place) };
-  if (name === "Object") return { name, isExtra, value, cell: (row) => about(row, place) };
+  const value = (row) => row.cells[index] ?? "";
+  if (name === "Restarts") return { name, isExtra, value, cell: (row) => restarts(row, index) };
+  if (name === "Object") return { name, isExtra, value, cell: (row) => about(row, index) };
   if (!STATES.includes(name)) return { name, isExtra, value };
   const isState = name !== "Type";
-  return { name, isExtra, isState, value, cell: (row) => html`<${State}>${row.cells[place]}<//>` };
+  return { name, isExtra, isState, value, cell: (row) => html`<${State}>${row.cells[index]}<//>` };
 }
 
-/** Such as "2 (25s ago)". @param {Row} row @param {number} place */
-function restarts(row, place) {
-  const [, number, ago] = AGO.exec(textOf(row, place)) ?? [];
-  if (!ago || Number.isNaN(secondsOf(ago))) return textOf(row, place);
+/** Such as "2 (25s ago)". @param {Row} row @param {number} index */
+function restarts(row, index) {
+  const [, number, ago] = AGO.exec(textOf(row, index)) ?? [];
+  if (!ago || Number.isNaN(secondsOf(ago))) return textOf(row, index);
   return html`${number}(<${Age} of=${momentOf(row, ago)} /> ago)`;
 }
 
-/** What an event is about, such as "pod/web". @param {Row} row @param {number} place */
-function about(row, place) {
-  const [kind, name] = textOf(row, place).split("/");
+/** The involved object of an event, such as "pod/web". @param {Row} row @param {number} index */
+function about(row, index) {
+  const [kind, name] = textOf(row, index).split("/");
   const group = { deployment: "apps", replicaset: "apps", statefulset: "apps", daemonset: "apps" };
   const isKnown = kind in group || ["pod", "node", "service"].includes(kind);
-  if (!name || !isKnown) return textOf(row, place);
+  if (!name || !isKnown) return textOf(row, index);
   const namespace = kind === "node" ? "-" : (row.metadata.namespace ?? "-");
   const path = ["kubernetes", group[/** @type {"deployment"} */ (kind)] ?? "core", `${kind}s`];
-  return html`<a href=${to([...path, namespace, name])}>${textOf(row, place)}</a>`;
+  return html`<a href=${to([...path, namespace, name])}>${textOf(row, index)}</a>`;
 }

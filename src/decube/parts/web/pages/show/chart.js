@@ -97,8 +97,8 @@ export function Chart({ title, times, lines, format }) {
   const last = lines.map((line) => `${line.name} ${format(line.values.at(-1) ?? 0)}`);
   return html`<figure class="chart" aria-label="${title}: ${last.join(", ")}">
     <figcaption>${lines.map(
-      (line, place) => html`<span key=${line.name}>
-      <i style=${{ background: `var(${line.colour})` }}></i>${last[place]}</span>`,
+      (line, index) => html`<span key=${line.name}>
+      <i style=${{ background: `var(${line.colour})` }}></i>${last[index]}</span>`,
     )}</figcaption><div ref=${box}></div></figure>`;
 }
 

@@ -1,4 +1,4 @@
-// Text that arrives in pieces, with a search. Only the end of a long log stays in the page.
+// A streaming log viewer with a search. Only the end of a long log stays in the page.
 
 import { Failure, request } from "../core/api.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../core/html.js";
@@ -18,13 +18,13 @@ function readable(line) {
   if (!/\p{Cc}/u.test(line)) return line;
   const last = line.split("\r").findLast(Boolean) ?? "";
   return last
-    .replace(/[^\P{Cc}\t]/gu, (one) =>
-      one < " " ? String.fromCharCode(CONTROL_PICTURES + one.charCodeAt(0)) : "\ufffd",
+    .replace(/[^\P{Cc}\t]/gu, (character) =>
+      character < " " ? String.fromCharCode(CONTROL_PICTURES + character.charCodeAt(0)) : "\ufffd",
     )
     .replace(/␛\[[0-9;]*[mK]/g, "");
 }
 
-/** @param {{path: string, name: string}} props `path` answers with text, and can go on for ever */
+/** @param {{path: string, name: string}} props `path` responds with text, possibly without an end */
 export function Log({ path, name }) {
   const [lines, setLines] = useState(/** @type {string[]} */ ([]));
   const [failure, setFailure] = useState(/** @type {any} */ (null));
@@ -74,8 +74,8 @@ export function Log({ path, name }) {
   }, [lines, search]);
 
   const isCut = lines.length >= LINES_MAX;
-  const wanted = search.toLowerCase();
-  const shown = lines.map(readable).filter((line) => line.toLowerCase().includes(wanted));
+  const needle = search.toLowerCase();
+  const shown = lines.map(readable).filter((line) => line.toLowerCase().includes(needle));
   const scrolled = ({ target }) => {
     isAtEnd.current = target.scrollHeight - target.scrollTop - target.clientHeight < 30;
   };

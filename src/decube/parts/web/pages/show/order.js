@@ -6,12 +6,12 @@ const ORDER = new Intl.Collator("en", { numeric: true });
 
 /** @template T */
 export class Ordering {
-  /** @type {WeakMap<any, string>} what is searched of a row, which is a new object if it changed */
+  /** @type {WeakMap<any, string>} the search text of each row; a changed row is a new object */
   #texts = new WeakMap();
   /** @type {Column<T>[]} */
   #columns = [];
   /** @type {Map<string, number>} by key */
-  #places = new Map();
+  #positions = new Map();
   #sorting = "";
 
   /** @param {(row: T) => string} keyOf */
@@ -22,7 +22,7 @@ export class Ordering {
   /**
    * @param {T[]} rows
    * @param {Column<T>[]} columns
-   * @param {{search: string, column: string, isDown: boolean}} wanted
+   * @param {{search: string, column: string, isDown: boolean}} options
    */
   apply(rows, columns, { search, column: name, isDown }) {
     if (columns !== this.#columns) {
@@ -30,11 +30,11 @@ export class Ordering {
       this.#texts = new WeakMap();
     }
     const words = search.toLowerCase().split(/\s+/).filter(Boolean);
-    const found = words.length
+    const matching = words.length
       ? rows.filter((row) => words.every((word) => this.#textOf(row).includes(word)))
       : rows;
-    const column = columns.find((one) => one.name === name);
-    return column ? this.#sorted(found, column, isDown) : found;
+    const column = columns.find((candidate) => candidate.name === name);
+    return column ? this.#sorted(matching, column, isDown) : matching;
   }
 
   /** @param {T} row */
@@ -64,21 +64,21 @@ export class Ordering {
         : direction * ORDER.compare(String(a), String(b));
     });
     this.#sorting = sorting;
-    this.#places = new Map(values.map(({ row }, place) => [this.keyOf(row), place]));
+    this.#positions = new Map(values.map(({ row }, position) => [this.keyOf(row), position]));
     return values.map(({ row }) => row);
   }
 
   /** @param {T[]} rows */
   #asBefore(rows) {
     /** @type {T[]} */
-    const known = new Array(this.#places.size);
+    const previous = new Array(this.#positions.size);
     /** @type {T[]} */
     const added = [];
     for (const row of rows) {
-      const place = this.#places.get(this.keyOf(row));
-      if (place === undefined) added.push(row);
-      else known[place] = row;
+      const position = this.#positions.get(this.keyOf(row));
+      if (position === undefined) added.push(row);
+      else previous[position] = row;
     }
-    return [...known.filter((row) => row !== undefined), ...added];
+    return [...previous.filter((row) => row !== undefined), ...added];
   }
 }

@@ -1,4 +1,4 @@
-// The rows of a table that are visible, out of tens of thousands. Each is a grid of its own, which the
+// Virtual scrolling: renders only the visible rows of a table. Each is a grid of its own, which the
 // browser arranges without the others. Tables without their own layout need explicit roles.
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../core/html.js";
 import { setQuery } from "../core/router.js";
@@ -38,27 +38,27 @@ export function Rows({ columns, rows, keyOf, linkOf, sortName, isDown }) {
   }, []);
   const widths = useMemo(
     () => fitted(widthsOf(columns, rows), space),
-    [columns.map((one) => one.name).join(), Math.ceil(Math.log2(rows.length)), space],
+    [columns.map((column) => column.name).join(), Math.ceil(Math.log2(rows.length)), space],
   );
   const drawn = useRef({ widths, columns, rows: new Map() });
   const start = Math.min(first, Math.max(0, rows.length - MORE_ROWS));
   const visible = rows.slice(start, start + Math.ceil(height / ROW_PX) + 2 * MORE_ROWS);
   const after = rows.length - start - visible.length;
-  // What is visible already is the same as before, which spares comparing it.
+  // Reuse the nodes of rows that stay visible, so that they are not compared.
   const isSame = drawn.current.columns === columns && drawn.current.widths === widths;
   const before = isSame ? drawn.current.rows : new Map();
   drawn.current = { widths, columns, rows: new Map() };
   const draw = (row, index) => {
-    const known = before.get(row);
-    const found =
-      known?.props["aria-rowindex"] === index
-        ? known
+    const cached = before.get(row);
+    const rendered =
+      cached?.props["aria-rowindex"] === index
+        ? cached
         : html`<tr key=${keyOf(row)} role="row" aria-rowindex=${index}>
-            ${columns.map((column, place) =>
-              cell(column, row, widths[place], place === 0 ? linkOf?.(row) : undefined),
+            ${columns.map((column, columnIndex) =>
+              cell(column, row, widths[columnIndex], columnIndex === 0 ? linkOf?.(row) : undefined),
             )}</tr>`;
-    drawn.current.rows.set(row, found);
-    return found;
+    drawn.current.rows.set(row, rendered);
+    return rendered;
   };
   return html`<div class="rows" ref=${box} onScroll=${measure}
       tabindex="0" role="region" aria-label="Rows">
@@ -68,7 +68,7 @@ export function Rows({ columns, rows, keyOf, linkOf, sortName, isDown }) {
       <tbody role="rowgroup" style=${{
         paddingTop: `${start * ROW_PX}px`,
         paddingBottom: `${after * ROW_PX}px`,
-      }}>${visible.map((row, place) => draw(row, start + place + 2))}</tbody>
+      }}>${visible.map((row, index) => draw(row, start + index + 2))}</tbody>
     </table>
   </div>`;
 }

@@ -38,7 +38,7 @@ export function markView(here) {
   return links.find((link) => link.hash === here)?.textContent;
 }
 
-/** Add what changes to the navigation. */
+/** Render the dynamic parts of the navigation. */
 export function startSide() {
   toggle.addEventListener("click", () => open(toggle.getAttribute("aria-expanded") !== "true"));
   side.querySelector(".help")?.addEventListener("click", showHelp);
@@ -50,8 +50,8 @@ export function startSide() {
     ["server", State],
     ["session", Session],
   ])) {
-    const place = /** @type {HTMLElement} */ (document.getElementById(id));
-    render(html`<${View} />`, place);
+    const element = /** @type {HTMLElement} */ (document.getElementById(id));
+    render(html`<${View} />`, element);
   }
 }
 
@@ -60,14 +60,14 @@ function State() {
   const { state, failure } = useSource(server);
   const trouble = state ? troubleOf(state) : "";
   const name = state?.node.node_id ?? document.body.dataset.node;
-  // Strangers may see no state while access control is on.
+  // Anonymous users may not read the state while access control is on.
   if (failure?.status === 401 || failure?.status === 403) return html`<a href="#/">${name}</a>`;
   const word = failure ? "No answer" : trouble ? "Unhealthy" : "Healthy";
   return html`<a href="#/" title=${trouble}>
     <strong class=${word === "Healthy" ? "good" : "bad"}>${word}</strong> ${name}</a>`;
 }
 
-/** Who is signed in. */
+/** Shows the signed-in user. */
 function Session() {
   useSession();
   // The sign-in returns to the current view.

@@ -53,7 +53,7 @@ export function DataTable(props) {
   /** @param {string} column */
   const toggle = (column) => {
     const next = hidden.includes(column)
-      ? hidden.filter((one) => one !== column)
+      ? hidden.filter((hiddenName) => hiddenName !== column)
       : [...hidden, column];
     localStorage.setItem(HIDDEN + name, JSON.stringify(next));
     setHidden(next);
@@ -87,7 +87,7 @@ export function DataTable(props) {
 /** On a phone only the first columns are visible. @template T @param {Column<T>[]} columns */
 function inOrder(columns) {
   if (!isNarrow()) return columns;
-  const rankOf = (one) => (one.isState ? 0 : one.name === "Namespace" ? 2 : 1);
+  const rankOf = (column) => (column.isState ? 0 : column.name === "Namespace" ? 2 : 1);
   return [...columns.slice(0, 1), ...columns.slice(1).sort((a, b) => rankOf(a) - rankOf(b))];
 }
 
@@ -115,7 +115,9 @@ export function stateColumn(name, stateOf) {
 /** @param {string} name @param {Column<any>[]} columns @returns {string[]} */
 function hiddenOf(name, columns) {
   const kept = localStorage.getItem(HIDDEN + name);
-  return kept ? JSON.parse(kept) : columns.filter((one) => one.isExtra).map((one) => one.name);
+  return kept
+    ? JSON.parse(kept)
+    : columns.filter((column) => column.isExtra).map((column) => column.name);
 }
 
 /** @param {string} text @returns {[string, boolean]} */

@@ -1,4 +1,4 @@
-// Times and durations, which move by themselves.
+// Ages and durations that update every second.
 import { html, useEffect, useState } from "../core/html.js";
 
 const SECOND = 1,
@@ -15,7 +15,7 @@ let timer = 0;
 function onTick(listener) {
   if (!listeners.size) {
     timer = setInterval(() => {
-      for (const one of [...listeners]) one();
+      for (const callback of [...listeners]) callback();
     }, TICK_MS);
   }
   listeners.add(listener);

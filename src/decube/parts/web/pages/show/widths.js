@@ -15,7 +15,7 @@ const HEADING = 1.15;
 
 /** @param {number[]} numbers */
 export function sum(numbers) {
-  return numbers.reduce((all, one) => all + one, 0);
+  return numbers.reduce((all, number) => all + number, 0);
 }
 
 /**
@@ -33,7 +33,7 @@ export function widthsOf(columns, rows) {
   });
 }
 
-/** Take from the widest columns what does not fit. @param {number[]} widths @param {number} space */
+/** Shrink the widest columns until all fit. @param {number[]} widths @param {number} space */
 export function fitted(widths, space) {
   const found = [...widths];
   for (let left = sum(found) - space; left > 0; left -= 1) {

@@ -9,15 +9,15 @@ import { DataTable } from "../show/table.js";
 export function AllKinds() {
   useSource(kinds);
   const columns = [
-    { name: "Kind", value: (one) => one.kind },
-    { name: "Group", value: (one) => one.group || "core" },
-    { name: "Resource", value: (one) => one.resource },
-    { name: "Short names", value: (one) => one.shortNames.join(", ") },
-    { name: "In namespaces", value: (one) => (one.isNamespaced ? "yes" : "no") },
+    { name: "Kind", value: (kind) => kind.kind },
+    { name: "Group", value: (kind) => kind.group || "core" },
+    { name: "Resource", value: (kind) => kind.resource },
+    { name: "Short names", value: (kind) => kind.shortNames.join(", ") },
+    { name: "In namespaces", value: (kind) => (kind.isNamespaced ? "yes" : "no") },
   ];
   return html`<${Heading} title="All kinds" />
     <${Waiting} source=${kinds}>
       <${DataTable} name="kinds" columns=${columns} rows=${kinds.all}
-        keyOf=${(one) => `${one.group}/${one.resource}`}
-        linkOf=${(one) => to(["kubernetes", one.group || "core", one.resource])} /><//>`;
+        keyOf=${(kind) => `${kind.group}/${kind.resource}`}
+        linkOf=${(kind) => to(["kubernetes", kind.group || "core", kind.resource])} /><//>`;
 }

@@ -1,4 +1,4 @@
-// What needs somebody now: pods, nodes, peers, etcd clusters and runs, each with the reason.
+// Problems that need attention: pods, nodes, peers, etcd clusters and runs, each with the reason.
 import { html, useMemo } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
 import { list, replication } from "../core/lists.js";
@@ -9,7 +9,7 @@ import { count, State, sentence } from "../show/basics.js";
 import { Reason } from "../show/reason.js";
 import { Age, useNow } from "../show/time.js";
 import { troubleOf as clusterTroubleOf, nameOf } from "./clusters.js";
-import { reasonsOf, reasonsOfNode, troublesOf } from "./pod_health.js";
+import { problemsOf, reasonsOf, reasonsOfNode } from "./pod_health.js";
 import { isOwned, useBetween } from "./related.js";
 
 const STEP_MS = 10_000;
@@ -36,11 +36,11 @@ const NODES_PATH = ["kubernetes", "core", "nodes"];
 function podProblems(troubles) {
   /** @type {Map<string, {row: any, trouble: string}[]>} */
   const groups = new Map();
-  for (const one of troubles) {
-    const { metadata } = one.row;
-    const id = `${metadata.ownerReferences?.[0]?.uid ?? metadata.uid} ${one.trouble}`;
+  for (const entry of troubles) {
+    const { metadata } = entry.row;
+    const id = `${metadata.ownerReferences?.[0]?.uid ?? metadata.uid} ${entry.trouble}`;
     const group = groups.get(id) ?? [];
-    group.push(one);
+    group.push(entry);
     groups.set(id, group);
   }
   return [...groups].map(([id, all]) => {
@@ -62,7 +62,7 @@ function podProblems(troubles) {
 function usePodTroubles(namespace) {
   const pods = useSource(table(PODS, namespace));
   const now = useNow(STEP_MS);
-  return useMemo(() => troublesOf(pods.list, pods.columns, now), [pods.list, now]);
+  return useMemo(() => problemsOf(pods.list, pods.columns, now), [pods.list, now]);
 }
 
 /** The number of unhealthy pods. */
@@ -111,12 +111,21 @@ export function failedRuns(runs, now) {
 
 /** @returns {Problem[]} */
 function useClusterProblems() {
-  return useSource(list("clusters")).items.flatMap((one) => {
-    const why = clusterTroubleOf(one);
-    const state = one.status?.healthy ? "degraded" : "unhealthy";
+  return useSource(list("clusters")).items.flatMap((cluster) => {
+    const why = clusterTroubleOf(cluster);
+    const state = cluster.status?.healthy ? "degraded" : "unhealthy";
     const href = to(["clusters"]);
     return why
-      ? [{ id: nameOf(one), kind: "etcd", name: nameOf(one), href, state, why: sentence(why) }]
+      ? [
+          {
+            id: nameOf(cluster),
+            kind: "etcd",
+            name: nameOf(cluster),
+            href,
+            state,
+            why: sentence(why),
+          },
+        ]
       : [];
   });
 }
@@ -146,14 +155,14 @@ function OfStore() {
 function OfPeers() {
   const [{ peers = [] } = {}] = useSource(replication()).items;
   const problems = peers
-    .filter((one) => !one.connected)
-    .map((one) => ({
-      id: one.address,
+    .filter((peer) => !peer.connected)
+    .map((peer) => ({
+      id: peer.address,
       kind: "Peer",
-      name: one.node_id || one.address,
+      name: peer.node_id || peer.address,
       href: to(["standbys"]),
       state: "not connected",
-      why: sentence(one.error),
+      why: sentence(peer.error),
     }));
   return html`<${Rows} problems=${problems} more=${to(["standbys"])} />`;
 }
@@ -180,7 +189,7 @@ function Calm() {
     ...(has("kubernetes") ? [table(NODES), table(PODS)] : []),
     ...(has("jobs") ? [list("runs")] : []),
   ];
-  const isKnown = sources.map(useSource).every((one) => one.isLoaded && !one.failure);
+  const isKnown = sources.map(useSource).every((source) => source.isLoaded && !source.failure);
   const isWell = !useSource(server).failure && !serverTroubleOf(server.state);
   return isKnown && isWell && html`<p class="calm">Nothing needs attention.</p>`;
 }

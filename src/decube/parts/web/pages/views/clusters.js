@@ -2,22 +2,25 @@
 import { html } from "../core/html.js";
 import { list } from "../core/lists.js";
 import { useSource } from "../core/source.js";
-import { count, Facts, Heading, State, sentence, size, Waiting } from "../show/basics.js";
+import { count, DescriptionList, Heading, State, sentence, size, Waiting } from "../show/basics.js";
 import { Age } from "../show/time.js";
 
 /** @typedef {{manager: string, status: any, problem?: string}} Cluster */
 
 /** The members of a cluster, for a title. @param {Cluster} cluster */
 export function nameOf({ manager, status }) {
-  return status?.machines.map((one) => one.name).join(", ") || manager || "this server's cluster";
+  return (
+    status?.machines.map((machine) => machine.name).join(", ") || manager || "this server's cluster"
+  );
 }
 
 /** Why a cluster needs attention, "" if it does not. @param {Cluster} cluster */
 export function troubleOf({ status, problem }) {
   if (!status) return problem ?? "";
   if (!status.healthy) return status.reason;
-  const silent = status.machines.filter((one) => !one.healthy && one.role !== "spare");
-  if (silent.length) return `${silent[0].reason} (${silent.map((one) => one.name).join(", ")})`;
+  const silent = status.machines.filter((machine) => !machine.healthy && machine.role !== "spare");
+  if (silent.length)
+    return `${silent[0].reason} (${silent.map((machine) => machine.name).join(", ")})`;
   return status.backup_problem && `backups fail: ${status.backup_problem}`;
 }
 
@@ -25,7 +28,7 @@ export function Clusters() {
   const source = useSource(list("clusters"));
   return html`<${Heading} title="etcd clusters" />
     <${Waiting} source=${source}>
-      ${source.items.map((one) => html`<${Cluster} key=${nameOf(one)} cluster=${one} />`)}
+      ${source.items.map((cluster) => html`<${Cluster} key=${nameOf(cluster)} cluster=${cluster} />`)}
       ${!source.items.length && html`<${None} />`}
     <//>`;
 }
@@ -53,7 +56,7 @@ function Cluster({ cluster }) {
 /** @param {{status: any}} props */
 function Members({ status }) {
   return html`
-    <${Facts} facts=${[
+    <${DescriptionList} entries=${[
       ["Leader", status.leader],
       [
         "Failures it survives",
@@ -68,12 +71,12 @@ function Members({ status }) {
         (name) => html`<th key=${name} scope="col">${name}</th>`,
       )}</tr></thead>
       <tbody>${status.machines.map(
-        (one) => html`<tr key=${one.name}>
-        <td>${one.name}</td><td>${one.role}</td>
-        <td>${one.version}</td>
-        <td>${one.revision ? count(one.revision) : "–"}${one.lag > 0 && ` (${count(one.lag)} to apply)`}</td>
-        <td>${one.db_size_bytes ? size(one.db_size_bytes) : "–"}</td>
-        <td><${State} tone=${one.healthy ? "good" : "bad"}>${one.healthy ? "healthy" : "unhealthy"}<//>
-          ${" "}${one.reason} ${one.alarms.map((alarm) => html` <${State} key=${alarm} tone="bad">${alarm}<//>`)}</td></tr>`,
+        (machine) => html`<tr key=${machine.name}>
+        <td>${machine.name}</td><td>${machine.role}</td>
+        <td>${machine.version}</td>
+        <td>${machine.revision ? count(machine.revision) : "–"}${machine.lag > 0 && ` (${count(machine.lag)} to apply)`}</td>
+        <td>${machine.db_size_bytes ? size(machine.db_size_bytes) : "–"}</td>
+        <td><${State} tone=${machine.healthy ? "good" : "bad"}>${machine.healthy ? "healthy" : "unhealthy"}<//>
+          ${" "}${machine.reason} ${machine.alarms.map((alarm) => html` <${State} key=${alarm} tone="bad">${alarm}<//>`)}</td></tr>`,
       )}</tbody></table></div>`;
 }

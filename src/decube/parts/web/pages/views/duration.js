@@ -1,4 +1,4 @@
-// How long a run of a job took, or runs already.
+// The duration of a job's run, so far if it still runs.
 import { html } from "../core/html.js";
 import { span, useNow } from "../show/time.js";
 

@@ -23,8 +23,8 @@ class EventsOf extends Source {
   async follow(signal) {
     const fieldSelector = `involvedObject.uid=${this.metadata.uid}`;
     const path = pathOf(EVENTS, this.metadata.namespace ?? "default");
-    const found = await call(`${path}?${new URLSearchParams({ fieldSelector })}`, { signal });
-    const byName = new Map(found.items.map((one) => [one.metadata.name, one]));
+    const response = await call(`${path}?${new URLSearchParams({ fieldSelector })}`, { signal });
+    const byName = new Map(response.items.map((event) => [event.metadata.name, event]));
     const show = () => {
       this.items = [...byName.values()].sort((a, b) => (timeOf(a) < timeOf(b) ? 1 : -1));
       this.isLoaded = true;
@@ -35,7 +35,7 @@ class EventsOf extends Source {
     const query = new URLSearchParams({
       watch: "1",
       fieldSelector,
-      resourceVersion: found.metadata.resourceVersion,
+      resourceVersion: response.metadata.resourceVersion,
     });
     for await (const batch of lines(`${path}?${query}`, { signal })) {
       for (const { type, object } of batch) {
@@ -64,11 +64,11 @@ export function Events({ object }) {
   return html`<${Waiting} source=${source}>
     ${!source.items.length && html`<p class="soft">There are no events of the last hour.</p>`}
     <ul class="list events">${source.items.map(
-      (one) => html`
-      <li key=${one.metadata.uid}><span class="soft"><${Age} of=${timeOf(one)} /></span>
-        <${State} tone=${one.type === "Warning" ? "bad" : "plain"}>${one.reason}<//>
-        <span>${one.message}</span>
-        ${one.count > 1 && html`<span class="soft">${one.count} times</span>`}</li>`,
+      (event) => html`
+      <li key=${event.metadata.uid}><span class="soft"><${Age} of=${timeOf(event)} /></span>
+        <${State} tone=${event.type === "Warning" ? "bad" : "plain"}>${event.reason}<//>
+        <span>${event.message}</span>
+        ${event.count > 1 && html`<span class="soft">${event.count} times</span>`}</li>`,
     )}</ul>
   <//>`;
 }

@@ -14,22 +14,22 @@ export function Jobs() {
   const runs = useSource(list("runs"));
   const lastOf = (job) => runs.items.find((run) => run.job === job.name);
   const columns = [
-    { name: "Name", value: (one) => one.name },
+    { name: "Name", value: (job) => job.name },
     {
       name: "Last run",
-      value: (one) => lastOf(one)?.state ?? "",
+      value: (job) => lastOf(job)?.state ?? "",
       isState: true,
       width: 20,
-      cell: (one) => html`<${LastRun} run=${lastOf(one)} />`,
+      cell: (job) => html`<${LastRun} run=${lastOf(job)} />`,
     },
-    { name: "Description", value: (one) => one.description },
-    { name: "Image or command", value: (one) => one.image_name || one.command.join(" ") },
+    { name: "Description", value: (job) => job.description },
+    { name: "Image or command", value: (job) => job.image_name || job.command.join(" ") },
   ];
   return html`<${Heading} title="Jobs" />
     <${Waiting} source=${jobs}>
-      <${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(one) => one.name}
-        linkOf=${(one) => to(["jobs", one.name])}
-        empty=${html`There are no jobs. <code>decube jobs create</code> publishes one.`} />
+      <${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
+        linkOf=${(job) => to(["jobs", job.name])}
+        empty=${html`There are no jobs. <code>decube jobs create</code> publishes job.`} />
     <//>`;
 }
 
@@ -43,7 +43,7 @@ function LastRun({ run }) {
 /** @param {{path: string[]}} props */
 export function Job({ path: [name] }) {
   const jobs = useSource(list("jobs"));
-  const job = jobs.items.find((one) => one.name === name);
+  const job = jobs.items.find((candidate) => candidate.name === name);
   return html`<nav class="path"><a href=${to(["jobs"])}>Jobs</a></nav><${Heading} title=${name} />
     <${Waiting} source=${jobs}>
       ${
@@ -78,9 +78,11 @@ function RunForm({ job }) {
   };
   return html`<form class="fields" onSubmit=${submit}>
     ${parameters.map(
-      (one) => html`<label key=${one.name}><span>${one.name}${one.required && " *"}</span>
-      <${Field} parameter=${one} />
-      <small class="soft">${one.description}</small></label>`,
+      (
+        parameter,
+      ) => html`<label key=${parameter.name}><span>${parameter.name}${parameter.required && " *"}</span>
+      <${Field} parameter=${parameter} />
+      <small class="soft">${parameter.description}</small></label>`,
     )}
     <button class="primary" disabled=${isBusy}>Run</button>
     ${failure && html`<${Problem} failure=${failure} />`}
@@ -104,24 +106,24 @@ function Field({ parameter }) {
 export function RunTable({ job }) {
   const runs = useSource(list("runs", job ? new URLSearchParams({ job }).toString() : ""));
   const columns = [
-    ...(job ? [] : [{ name: "Job", value: (one) => one.job }]),
-    { name: "Run", value: (one) => one.id },
-    stateColumn("State", (one) => one.state),
-    { name: "Exit code", value: (one) => one.exit_code ?? "" },
-    { name: "Reason", value: (one) => one.reason },
-    { name: "User", value: (one) => one.user },
-    { name: "Executor", value: (one) => one.executor },
+    ...(job ? [] : [{ name: "Job", value: (run) => run.job }]),
+    { name: "Run", value: (run) => run.id },
+    stateColumn("State", (run) => run.state),
+    { name: "Exit code", value: (run) => run.exit_code ?? "" },
+    { name: "Reason", value: (run) => run.reason },
+    { name: "User", value: (run) => run.user },
+    { name: "Executor", value: (run) => run.executor },
     {
       name: "Duration",
       value: secondsOf,
       width: 8,
-      cell: (one) => html`<${Duration} of=${one} />`,
+      cell: (run) => html`<${Duration} of=${run} />`,
     },
-    ageColumn("Created", (one) => one.created_at),
+    ageColumn("Created", (run) => run.created_at),
   ];
   return html`<${Waiting} source=${runs}>
-    <${DataTable} name="runs" columns=${columns} rows=${runs.items} isCut=${runs.isCut} keyOf=${(one) => one.id}
-      linkOf=${(one) => to(["runs", one.id])} empty="It has not run yet." /><//>`;
+    <${DataTable} name="runs" columns=${columns} rows=${runs.items} isCut=${runs.isCut} keyOf=${(run) => run.id}
+      linkOf=${(run) => to(["runs", run.id])} empty="It has not run yet." /><//>`;
 }
 
 export function Runs() {
@@ -131,15 +133,15 @@ export function Runs() {
 export function Executors() {
   const executors = useSource(list("executors"));
   const columns = [
-    { name: "Name", value: (one) => one.name },
+    { name: "Name", value: (executor) => executor.name },
     {
       name: "Running",
-      value: (one) => `${one.running ?? 0} of ${one.capacity ?? "?"}`,
+      value: (executor) => `${executor.running ?? 0} of ${executor.capacity ?? "?"}`,
     },
     {
       name: "Labels",
-      value: (one) =>
-        Object.entries(one.labels ?? {})
+      value: (executor) =>
+        Object.entries(executor.labels ?? {})
           .map((pair) => pair.join("="))
           .join(" "),
     },
@@ -147,7 +149,7 @@ export function Executors() {
   return html`<${Heading} title="Executors" />
     <${Waiting} source=${executors}>
       <${DataTable} name="executors" columns=${columns} rows=${executors.items}
-        keyOf=${(one) => one.name}
-        empty=${html`No executor is connected. <code>decube executor start</code> starts one.`} />
+        keyOf=${(executor) => executor.name}
+        empty=${html`No executor is connected. <code>decube executor start</code> starts executor.`} />
     <//>`;
 }

@@ -6,7 +6,7 @@ import { timeOf } from "../core/revisions.js";
 import { to } from "../core/router.js";
 import { server } from "../core/server.js";
 import { useSource } from "../core/source.js";
-import { Facts, Heading, Problem, SignInNote, size } from "../show/basics.js";
+import { DescriptionList, Heading, Problem, SignInNote, size } from "../show/basics.js";
 import { Age } from "../show/time.js";
 
 const HISTORY_MAX = 20;
@@ -24,21 +24,21 @@ async function history(key, known) {
   let revision = 0;
   while (found.length < HISTORY_MAX) {
     const query = new URLSearchParams({ key, revision: String(revision) });
-    const one = await call(`api/v1/key?${query}`).then(
+    const version = await call(`api/v1/key?${query}`).then(
       (answer) => answer.key,
       (error) => {
         if (!found.length) throw error;
       },
     );
     // Earlier versions were compacted.
-    if (!one) break;
-    if (known[0]?.mod_revision === one.mod_revision) {
+    if (!version) break;
+    if (known[0]?.mod_revision === version.mod_revision) {
       return [...found, ...known].slice(0, HISTORY_MAX);
     }
-    found.push(one);
-    if (one.version === 1) break;
+    found.push(version);
+    if (version.version === 1) break;
     // Before this revision, the previous version was current.
-    revision = one.mod_revision - 1;
+    revision = version.mod_revision - 1;
   }
   return found;
 }
@@ -54,7 +54,7 @@ export function Key({ path: [key] }) {
     let isOld = false;
     history(key, versions).then(
       (found) => {
-        // A late answer is still the best one, unless a newer one was faster.
+        // Use a late response, unless a newer one has arrived.
         setVersions((now) => (isOld && now[0]?.mod_revision > found[0].mod_revision ? now : found));
         setFailure(null);
       },
@@ -65,13 +65,13 @@ export function Key({ path: [key] }) {
     };
   }, [key, state?.store.revision, !silence]);
   if (failure?.needsSignIn) return html`<${Heading} title=${key} /><${SignInNote} />`;
-  const shown = versions.find((one) => one.mod_revision === chosen) ?? versions[0];
+  const shown = versions.find((candidate) => candidate.mod_revision === chosen) ?? versions[0];
   return html`<nav class="path"><a href=${to(["keys"])}>Keys</a></nav><${Heading} title=${key} />
     ${failure && html`<${Problem} failure=${failure} />`}
     ${
       shown &&
       html`
-      <${Facts} facts=${[
+      <${DescriptionList} entries=${[
         [
           "Version",
           `${shown.version}${shown === versions[0] && !failure ? ", the current one" : ""}`,
@@ -86,12 +86,12 @@ export function Key({ path: [key] }) {
         <thead><tr><th scope="col">Version</th><th scope="col">Revision</th><th scope="col">Written</th>
           <th scope="col">Value</th></tr></thead>
         <tbody>${versions.map(
-          (one) => html`
-          <tr key=${one.mod_revision} aria-current=${one === shown ? "true" : undefined}>
-            <td><button onClick=${() => setChosen(one.mod_revision)}>${one.version}</button></td>
-            <td>${one.mod_revision}</td>
-            <td><${Time} revision=${one.mod_revision} /></td>
-            <td><code>${startOf(one)}</code></td></tr>`,
+          (version) => html`
+          <tr key=${version.mod_revision} aria-current=${version === shown ? "true" : undefined}>
+            <td><button onClick=${() => setChosen(version.mod_revision)}>${version.version}</button></td>
+            <td>${version.mod_revision}</td>
+            <td><${Time} revision=${version.mod_revision} /></td>
+            <td><code>${startOf(version)}</code></td></tr>`,
         )}</tbody></table></div>`
     }`;
 }

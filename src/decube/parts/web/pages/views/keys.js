@@ -17,10 +17,10 @@ const AFTER_OWN = `${OWN}\\xff`;
 /** @typedef {{keys: any[], continue: string, revision: number}} Page */
 
 const COLUMNS = [
-  { name: "Key", value: (one) => one.key },
-  { name: "Version", value: (one) => one.version },
-  { name: "Changed at revision", value: (one) => one.mod_revision },
-  { name: "Created at revision", value: (one) => one.create_revision, isExtra: true },
+  { name: "Key", value: (entry) => entry.key },
+  { name: "Version", value: (entry) => entry.version },
+  { name: "Changed at revision", value: (entry) => entry.mod_revision },
+  { name: "Created at revision", value: (entry) => entry.create_revision, isExtra: true },
 ];
 
 /**
@@ -31,8 +31,8 @@ const COLUMNS = [
 async function read(prefix, isWhole, after, revision) {
   const wanted = { prefix, limit: String(LIMIT), continue: after, revision: String(revision) };
   const page = await call(`api/v1/keys?${new URLSearchParams(wanted)}`);
-  if (isWhole || !page.keys.some((one) => one.key.startsWith(OWN))) return page;
-  const keys = page.keys.filter((one) => !one.key.startsWith(OWN));
+  if (isWhole || !page.keys.some((entry) => entry.key.startsWith(OWN))) return page;
+  const keys = page.keys.filter((entry) => !entry.key.startsWith(OWN));
   if (!page.continue.startsWith(OWN)) return { ...page, keys };
   const rest = await read(prefix, isWhole, AFTER_OWN, page.revision);
   return { ...rest, keys: [...keys, ...rest.keys] };
@@ -86,8 +86,8 @@ export function Keys({ query }) {
       page &&
       html`
       <${DataTable} name="keys" columns=${COLUMNS} rows=${page.keys} tools=${tools}
-        keyOf=${(one) => one.key} linkOf=${(one) => to(["keys", one.key])}
-        empty=${html`There is no such key. <code>decube kv put greeting hello</code> writes one.`} />
+        keyOf=${(entry) => entry.key} linkOf=${(entry) => to(["keys", entry.key])}
+        empty=${html`There is no such key. <code>decube kv put greeting hello</code> writes entry.`} />
       ${page.continue && html`<p><button onClick=${() => void load(page)}>More keys</button></p>`}`
     }`;
 }

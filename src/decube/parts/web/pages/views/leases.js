@@ -9,22 +9,22 @@ import { Age } from "../show/time.js";
 export function Leases() {
   const leases = useSource(list("leases"));
   const columns = [
-    { name: "Name", value: (one) => one.name || one.id },
-    { name: "Holder", value: (one) => one.holder },
+    { name: "Name", value: (lease) => lease.name || lease.id },
+    { name: "Holder", value: (lease) => lease.holder },
     {
       name: "Ends",
-      value: (one) => Date.parse(one.expires_at),
+      value: (lease) => Date.parse(lease.expires_at),
       text: () => "",
       width: 9,
-      cell: (one) => html`<${Age} of=${one.expires_at} />`,
+      cell: (lease) => html`<${Age} of=${lease.expires_at} />`,
     },
-    ageColumn("Held for", (one) => one.created_at),
-    { name: "Fencing token", value: (one) => one.fencing_token },
-    { name: "Id", value: (one) => one.id, isExtra: true },
+    ageColumn("Held for", (lease) => lease.created_at),
+    { name: "Fencing token", value: (lease) => lease.fencing_token },
+    { name: "Id", value: (lease) => lease.id, isExtra: true },
     {
       name: "Metadata",
-      value: (one) =>
-        Object.entries(one.metadata)
+      value: (lease) =>
+        Object.entries(lease.metadata)
           .map((pair) => pair.join("="))
           .join(" "),
     },
@@ -32,7 +32,7 @@ export function Leases() {
   return html`<${Heading} title="Leases" />
     <${Waiting} source=${leases}>
       <${DataTable} name="leases" columns=${columns} rows=${leases.items} isCut=${leases.isCut} sort="Name"
-        keyOf=${(one) => one.id}
-        empty=${html`Nobody holds a lease. <code>decube leases create</code> grants one.`} />
+        keyOf=${(lease) => lease.id}
+        empty=${html`Nobody holds a lease. <code>decube leases create</code> grants lease.`} />
     <//>`;
 }

@@ -1,8 +1,8 @@
-// One object: its state, what belongs to it, its events, and its YAML.
+// One object: its state, related objects, its events, and its YAML.
 import { request } from "../core/api.js";
 import { html, useEffect, useMemo, useState } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
-import { One, pathOf } from "../core/kubernetes.js";
+import { pathOf, WatchedObject } from "../core/kubernetes.js";
 import { setQuery, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { toYaml } from "../core/yaml.js";
@@ -32,7 +32,9 @@ const TABS = { "": "Summary", yaml: "YAML", log: "Log", terminal: "Terminal" };
 function Known({ kind, namespace, name, tab }) {
   // The values of a Secret are read, and the audit log says so, only when a user asks for them.
   const [isWhole, setIsWhole] = useState(kind.group !== "" || kind.resource !== "secrets");
-  const source = useSource(useMemo(() => new One(kind, namespace, name, isWhole), [isWhole]));
+  const source = useSource(
+    useMemo(() => new WatchedObject(kind, namespace, name, isWhole), [isWhole]),
+  );
   const { object } = source;
   const isPod = kind.resource === "pods" && !kind.group;
   const place = ["kubernetes", kind.group || "core"];
@@ -43,9 +45,9 @@ function Known({ kind, namespace, name, tab }) {
     <${Heading} title=${name} />
     <${Waiting} source=${source}>
       <div class="tabs" role="tablist">${tabs.map(
-        (one) => html`
-        <button key=${one} role="tab" aria-selected=${one === tab}
-          onClick=${() => setQuery({ tab: one })}>${TABS[one]}</button>`,
+        (tabName) => html`
+        <button key=${tabName} role="tab" aria-selected=${tabName === tab}
+          onClick=${() => setQuery({ tab: tabName })}>${TABS[tabName]}</button>`,
       )}</div>
       ${!object && html`<div class="note">It was deleted.</div>`}
       ${object && tab === "" && html`<${Summary} object=${object} />`}
@@ -63,7 +65,7 @@ function Known({ kind, namespace, name, tab }) {
     <//>`;
 }
 
-/** What people look for comes first. @param {any} object */
+/** Order the top-level fields, the most useful first. @param {any} object */
 function inUsualOrder({ apiVersion, kind, metadata, spec, status, ...rest }) {
   const { name, namespace, labels, annotations, managedFields, ...others } = metadata;
   const first = { name, namespace, labels, annotations };

@@ -9,7 +9,7 @@ import { Heading, Waiting } from "../show/basics.js";
 import { columnOf } from "../show/cells.js";
 import { DataTable } from "../show/table.js";
 import { useNow } from "../show/time.js";
-import { troublesOf } from "./pod_health.js";
+import { problemsOf } from "./pod_health.js";
 
 const STEP_MS = 10_000;
 
@@ -36,13 +36,13 @@ function OfKind({ kind, query }) {
   const namespace = query.get("namespace") ?? "";
   const selector = query.get("labels") ?? "";
   const isOnlyBad = query.get("only") === "unhealthy";
-  const found = useSource(table(kind, namespace, selector));
+  const source = useSource(table(kind, namespace, selector));
   const isPods = kind.resource === "pods" && !kind.group;
   const now = useNow(isOnlyBad ? STEP_MS : Number.MAX_SAFE_INTEGER);
   const rows = useMemo(
     () =>
-      isOnlyBad ? troublesOf(found.list, found.columns, now).map(({ row }) => row) : found.list,
-    [found.list, isOnlyBad, now],
+      isOnlyBad ? problemsOf(source.list, source.columns, now).map(({ row }) => row) : source.list,
+    [source.list, isOnlyBad, now],
   );
   // With `value`, each change of the list would replace what is typed and not entered yet.
   const tools = html`
@@ -62,8 +62,8 @@ function OfKind({ kind, query }) {
     }`;
   return html`
     <${Heading} title=${plural(kind)} />
-    <${Waiting} source=${found} tools=${tools}>
-      <${ObjectTable} kind=${kind} definitions=${found.columns} rows=${rows} tools=${tools}
+    <${Waiting} source=${source} tools=${tools}>
+      <${ObjectTable} kind=${kind} definitions=${source.columns} rows=${rows} tools=${tools}
         empty=${isOnlyBad ? "All pods are healthy." : undefined} />
     <//>`;
 }
@@ -79,12 +79,12 @@ function OfKind({ kind, query }) {
  */
 export function ObjectTable({ kind, definitions, rows, tools, empty }) {
   const columns = useMemo(() => columnsOf(definitions, kind.isNamespaced), [definitions]);
-  const place = ["kubernetes", kind.group || "core", kind.resource];
+  const basePath = ["kubernetes", kind.group || "core", kind.resource];
   // The first column of events is an age, and the newest are wanted.
   const isEvents = kind.resource === "events";
   return html`<${DataTable} name=${kind.resource} columns=${columns} rows=${rows} tools=${tools}
     empty=${empty} sort=${isEvents ? "Last Seen" : ""} keyOf=${(row) => row.metadata.uid}
-    linkOf=${({ metadata }) => to([...place, metadata.namespace || "-", metadata.name])} />`;
+    linkOf=${({ metadata }) => to([...basePath, metadata.namespace || "-", metadata.name])} />`;
 }
 
 /** @param {{kind: string, resource: string}} kind */

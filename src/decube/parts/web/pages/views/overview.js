@@ -1,4 +1,4 @@
-// The first page: whether all is well, and if not, what needs somebody and why.
+// The start page: the server's health, and the problems that need attention.
 import { html } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
 import { list, replication } from "../core/lists.js";
@@ -8,7 +8,7 @@ import { has, server, troubleOf as serverTroubleOf } from "../core/server.js";
 import { useSource } from "../core/source.js";
 import {
   count,
-  Facts,
+  DescriptionList,
   Heading,
   State,
   sentence,
@@ -85,13 +85,13 @@ function Trouble({ state }) {
 /** @param {{state: any}} props */
 function Store({ state }) {
   const snapshots = useSource(list("snapshots"));
-  const [last] = snapshots.items.filter((one) => one.status === "completed");
+  const [last] = snapshots.items.filter((candidate) => candidate.status === "completed");
   const { store, quota_bytes: quota } = state;
   const none = snapshots.isLoaded ? "none yet" : "";
   const snapshot = last ? html`<${Age} of=${last.created_at} /> ago` : none;
   if (!("revision" in store)) {
     return html`<${Card} title="Store" href=${to(["keys"])}>
-      <${Facts} facts=${[["Data", "in an etcd cluster"], ["Last snapshot", snapshot]]} /><//>`;
+      <${DescriptionList} entries=${[["Data", "in an etcd cluster"], ["Last snapshot", snapshot]]} /><//>`;
   }
   const share = quota ? store.db_size_bytes / quota : 0;
   return html`<${Card} title="Store" href=${to(["keys"])}>
@@ -102,7 +102,7 @@ function Store({ state }) {
       html`<meter min="0" max="1" low="0.7" high="0.9" optimum="0" value=${share}
       aria-label="Used part of the quota"></meter>`
     }
-    <${Facts} facts=${[
+    <${DescriptionList} entries=${[
       ["Keys", count(store.keys)],
       ["Revision", count(store.revision)],
       ["Last snapshot", snapshot],
@@ -114,9 +114,9 @@ function Peers() {
   const [found] = useSource(replication()).items;
   return html`<${Card} title="Standbys" href=${to(["standbys"])}>
     <ul class="list">${found?.peers.map(
-      (one) => html`<li key=${one.address}>${one.node_id || one.address}
-        <${State} tone=${one.connected ? "good" : "bad"}>
-          ${one.connected ? `${one.lag_seconds.toFixed(1)} s late` : "not connected"}<//></li>`,
+      (peer) => html`<li key=${peer.address}>${peer.node_id || peer.address}
+        <${State} tone=${peer.connected ? "good" : "bad"}>
+          ${peer.connected ? `${peer.lag_seconds.toFixed(1)} s late` : "not connected"}<//></li>`,
     )}</ul><//>`;
 }
 
@@ -124,11 +124,11 @@ function Clusters() {
   const { items } = useSource(list("clusters"));
   if (!items.length) return null;
   return html`<${Card} title="etcd clusters" href=${to(["clusters"])}>
-    <ul class="list">${items.map((one) => {
-      const { healthy, leader, machines = [] } = one.status ?? {};
-      const tone = healthy ? (troubleOf(one) ? "busy" : "good") : "bad";
+    <ul class="list">${items.map((cluster) => {
+      const { healthy, leader, machines = [] } = cluster.status ?? {};
+      const tone = healthy ? (troubleOf(cluster) ? "busy" : "good") : "bad";
       const well = machines.filter((machine) => machine.healthy).length;
-      return html`<li key=${nameOf(one)}><strong>${nameOf(one)}</strong>
+      return html`<li key=${nameOf(cluster)}><strong>${nameOf(cluster)}</strong>
         <${State} tone=${tone}>${healthy ? "accepts writes" : "accepts no writes"}<//>
         <span class="soft">
           ${well} of ${machines.length} members healthy${leader && `, leader ${leader}`}</span></li>`;
@@ -141,9 +141,13 @@ function Activity() {
   return html`<${Card} title="Activity">
     ${
       samples.length > 1 &&
-      html`<${Chart} title="Activity" times=${samples.map((one) => one.at)} format=${rate} lines=${[
-        { name: "writes", colour: "--link", values: samples.map((one) => one.writes) },
-        { name: "REST requests", colour: "--second", values: samples.map((one) => one.requests) },
+      html`<${Chart} title="Activity" times=${samples.map((sample) => sample.at)} format=${rate} lines=${[
+        { name: "writes", colour: "--link", values: samples.map((sample) => sample.writes) },
+        {
+          name: "REST requests",
+          colour: "--second",
+          values: samples.map((sample) => sample.requests),
+        },
       ]} />`
     }
   <//>`;
@@ -163,11 +167,11 @@ function States({ states }) {
 function Pods() {
   const pods = useSource(table(PODS));
   const path = ["kubernetes", "core", "pods"];
-  const place = pods.columns.findIndex((one) => one.name === "Status");
+  const index = pods.columns.findIndex((column) => column.name === "Status");
   return html`<${Card} title="Pods" href=${to(path)} source=${pods}>
     <p class="figure">${count(pods.list.length)} ${" "}<${Bad} count=${usePodCount()}
       what="unhealthy" href=${to(path, { only: "unhealthy" })} /></p>
-    <${States} states=${pods.list.map((row) => String(row.cells[place]))} /><//>`;
+    <${States} states=${pods.list.map((row) => String(row.cells[index]))} /><//>`;
 }
 
 /** Pods of a server without the Kubernetes API. */
@@ -176,7 +180,7 @@ function OtherPods() {
   const pods = source.list;
   return html`<${Card} title="Pods" href=${to(["pods"])} source=${source}>
     <p class="figure">${count(pods.length)}</p>
-    <${States} states=${pods.map((one) => one.status)} /><//>`;
+    <${States} states=${pods.map((pod) => pod.status)} /><//>`;
 }
 
 function Nodes() {
@@ -185,12 +189,12 @@ function Nodes() {
   const finished = useSource(table(PODS, "", "", FINISHED));
   const isCounted = pods.isLoaded && finished.isLoaded;
   const path = ["kubernetes", "core", "nodes"];
-  const place = pods.columns.findIndex((one) => one.name === "Node");
+  const index = pods.columns.findIndex((column) => column.name === "Node");
   /** @type {Map<string, number>} */
   const used = new Map();
   for (const { cells, metadata } of pods.list) {
     if (finished.rows.has(metadata.uid)) continue;
-    used.set(cells[place], (used.get(cells[place]) ?? 0) + 1);
+    used.set(cells[index], (used.get(cells[index]) ?? 0) + 1);
   }
   const all = nodes.list.map(({ metadata: { name }, ...row }) => ({
     name,
@@ -199,15 +203,15 @@ function Nodes() {
   }));
   const isReady = ({ status }) => /^Ready/.test(status);
   const ready = all.filter(isReady).length;
-  // Those that need attention first, then the busiest.
+  // Nodes that need attention first, then the busiest.
   all.sort((a, b) => Number(isReady(a)) - Number(isReady(b)) || b.pods - a.pods);
   return html`<${Card} title="Nodes" href=${to(path)} source=${nodes}>
     <p class="figure">${count(ready)} <small class=${ready < all.length ? "bad" : ""}>
       of ${count(all.length)} ready</small></p>
     <ul class="list">${all.slice(0, LINES_MAX).map(
-      (one) => html`<li key=${one.name}><a href=${to([...path, "-", one.name])}>${one.name}</a>
-        ${!isReady(one) && html`<${State}>${one.status}<//>`}
-        ${isCounted && html`<span class="soft">${count(one.pods)} pods</span>`}</li>`,
+      (node) => html`<li key=${node.name}><a href=${to([...path, "-", node.name])}>${node.name}</a>
+        ${!isReady(node) && html`<${State}>${node.status}<//>`}
+        ${isCounted && html`<span class="soft">${count(node.pods)} pods</span>`}</li>`,
     )}</ul><//>`;
 }
 

@@ -1,9 +1,9 @@
-// Pods of a server without the Kubernetes API: what programs registered over REST and gRPC.
+// Pods of a server without the Kubernetes API: records that clients created over REST and gRPC.
 import { html } from "../core/html.js";
 import { plainPods } from "../core/plain_pods.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
-import { Facts, Heading, Pairs, State, Waiting } from "../show/basics.js";
+import { DescriptionList, Heading, Pairs, State, Waiting } from "../show/basics.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 import { Age } from "../show/time.js";
 
@@ -15,12 +15,12 @@ export function placeOf({ namespace, name }) {
 }
 
 const COLUMNS = [
-  { name: "Name", value: (one) => one.name },
-  { name: "Namespace", value: (one) => one.namespace },
-  stateColumn("Status", (one) => one.status),
-  { name: "Node", value: (one) => one.node_name },
-  ageColumn("Age", (one) => one.created_at),
-  ageColumn("Changed", (one) => one.updated_at),
+  { name: "Name", value: (pod) => pod.name },
+  { name: "Namespace", value: (pod) => pod.namespace },
+  stateColumn("Status", (pod) => pod.status),
+  { name: "Node", value: (pod) => pod.node_name },
+  ageColumn("Age", (pod) => pod.created_at),
+  ageColumn("Changed", (pod) => pod.updated_at),
   {
     name: "Labels",
     value: ({ labels }) =>
@@ -35,21 +35,23 @@ export function PlainPods() {
   return html`<${Heading} title="Pods" />
     <${Waiting} source=${source}>
       <${DataTable} name="plain-pods" columns=${COLUMNS} rows=${source.list}
-        keyOf=${(one) => one.uid} linkOf=${placeOf}
-        empty=${html`There are no pods. <code>decube pods create web</code> makes one.`} />
+        keyOf=${(pod) => pod.uid} linkOf=${placeOf}
+        empty=${html`There are no pods. <code>decube pods create web</code> makes pod.`} />
     <//>`;
 }
 
 /** @param {{path: string[]}} props */
 export function PlainPod({ path: [namespace, name] }) {
   const source = useSource(plainPods());
-  const pod = source.list.find((one) => one.namespace === namespace && one.name === name);
+  const pod = source.list.find(
+    (candidate) => candidate.namespace === namespace && candidate.name === name,
+  );
   return html`<nav class="path"><a href=${to(["pods"])}>Pods</a> in ${namespace}</nav>
     <${Heading} title=${name} />
     <${Waiting} source=${source}>
       ${
         pod
-          ? html`<${Facts} facts=${[
+          ? html`<${DescriptionList} entries=${[
               ["Status", html`<${State}>${pod.status}<//>`],
               ["Node", pod.node_name],
               ["Created", html`<${Age} of=${pod.created_at} /> ago`],

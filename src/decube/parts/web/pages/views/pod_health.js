@@ -7,20 +7,20 @@ const STARTING = ["Pending", "ContainerCreating", "PodInitializing"];
 /** @typedef {{name: string}[]} Columns */
 
 /**
- * Return what is wrong with a pod, "" if nothing is, by the row that kubectl shows.
+ * Return the problem of a pod, or "", from the row that kubectl shows.
  * @param {Row} row
- * @param {{status: number, ready: number}} places of these columns
+ * @param {{status: number, ready: number}} indexes of these columns
  * @param {number} now
  */
-function troubleOf({ cells, metadata }, places, now) {
-  const status = String(cells[places.status]);
+function troubleOf({ cells, metadata }, indexes, now) {
+  const status = String(cells[indexes.status]);
   if (["Completed", "Succeeded", "Terminating"].includes(status)) return "";
-  const [ready, wanted] = String(cells[places.ready]).split("/");
+  const [ready, total] = String(cells[indexes.ready]).split("/");
   const isRunning = status === "Running";
-  if (isRunning && ready === wanted) return "";
+  if (isRunning && ready === total) return "";
   const isNew = now - Date.parse(metadata.creationTimestamp) < START_MS;
   if (isNew && (isRunning || STARTING.includes(status))) return "";
-  return isRunning ? `${ready} of ${wanted} ready` : status;
+  return isRunning ? `${ready} of ${total} ready` : status;
 }
 
 /** @typedef {{row: Row, trouble: string}} Trouble */
@@ -29,23 +29,23 @@ function troubleOf({ cells, metadata }, places, now) {
  * The latest results by their list, because several views show them. The list must not stay for this.
  * @type {WeakMap<Row[], {now: number, found: Trouble[]}>}
  */
-const known = new WeakMap();
+const cache = new WeakMap();
 
 /**
  * Return the pods that need attention, with the reason.
  * @param {Row[]} rows @param {Columns} columns @param {number} now
  * @returns {Trouble[]}
  */
-export function troublesOf(rows, columns, now) {
-  const before = known.get(rows);
+export function problemsOf(rows, columns, now) {
+  const before = cache.get(rows);
   if (before?.now === now) return before.found;
-  const placeOf = (name) => columns.findIndex((one) => one.name === name);
-  const places = { status: placeOf("Status"), ready: placeOf("Ready") };
+  const indexOf = (name) => columns.findIndex((column) => column.name === name);
+  const indexes = { status: indexOf("Status"), ready: indexOf("Ready") };
   const found = rows.flatMap((row) => {
-    const trouble = troubleOf(row, places, now);
+    const trouble = troubleOf(row, indexes, now);
     return trouble ? [{ row, trouble }] : [];
   });
-  known.set(rows, { now, found });
+  cache.set(rows, { now, found });
   return found;
 }
 
@@ -53,11 +53,11 @@ export function troublesOf(rows, columns, now) {
 export function reasonsOf({ spec, status = {} }) {
   const { initContainerStatuses = [], containerStatuses = [], conditions = [] } = status;
   const unscheduled = conditions.find(
-    (one) => one.type === "PodScheduled" && one.status !== "True",
+    (condition) => condition.type === "PodScheduled" && condition.status !== "True",
   );
   const reasons = [
     [status.reason, status.message].filter(Boolean).join(": "),
-    // That no other pod could make room says nothing more.
+    // The scheduler's note about preemption adds nothing.
     unscheduled &&
       `No node takes it: ${(unscheduled.message || unscheduled.reason).replace(/ preemption: .*/s, "")}`,
     ...[...initContainerStatuses, ...containerStatuses].map(reasonOf),
@@ -65,7 +65,7 @@ export function reasonsOf({ spec, status = {} }) {
   if (!reasons.length && spec.nodeName && !containerStatuses.length) {
     reasons.push(`${spec.nodeName} does not start it`);
   }
-  const ready = conditions.find((one) => one.type === "Ready");
+  const ready = conditions.find((condition) => condition.type === "Ready");
   if (!reasons.length && ready?.status === "False" && status.phase !== "Succeeded") {
     reasons.push(ready.message || ready.reason || `It is not ready on ${spec.nodeName}`);
   }
@@ -74,7 +74,7 @@ export function reasonsOf({ spec, status = {} }) {
 
 /** Explain why a node is not ready. @param {any} node */
 export function reasonsOfNode({ status = {} }) {
-  const ready = (status.conditions ?? []).find((one) => one.type === "Ready");
+  const ready = (status.conditions ?? []).find((condition) => condition.type === "Ready");
   if (!ready) return ["It has not reported its state yet"];
   return ready.status === "True" ? [] : [ready.message || ready.reason];
 }

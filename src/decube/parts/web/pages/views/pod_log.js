@@ -6,7 +6,7 @@ import { Log } from "../show/log.js";
 /** @param {{pod: any}} props */
 export function PodLog({ pod }) {
   const { initContainers = [], containers } = pod.spec;
-  const names = [...containers, ...initContainers].map((one) => one.name);
+  const names = [...containers, ...initContainers].map((entry) => entry.name);
   const [container, setContainer] = useState(names[0]);
   const [isPrevious, setIsPrevious] = useState(false);
   const query = new URLSearchParams({

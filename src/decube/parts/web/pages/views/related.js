@@ -1,4 +1,4 @@
-// A small diagram of what belongs to an object: its owners, what it made, and the nodes.
+// A diagram of related objects: owners, dependents, and the nodes of pods.
 import { html } from "../core/html.js";
 import { commonKind, NODES, PODS, table } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
@@ -22,7 +22,7 @@ const TONES = ["bad", "busy", "plain", "good"];
  * @property {string[]} from ids of the boxes to its left
  */
 
-/** What stands between some kinds and their pods. */
+/** The intermediate owner of a kind's pods, such as the ReplicaSet of a Deployment. */
 const BETWEEN = {
   Deployment: commonKind("replicasets", "ReplicaSet", "apps"),
   CronJob: commonKind("jobs", "Job", "batch"),
@@ -42,7 +42,9 @@ export function isOwned({ metadata }, ids) {
 function columnsOf(object, between, pods, stateOf) {
   const { metadata, kind, apiVersion } = object;
   const references = metadata.ownerReferences ?? [];
-  const owners = references.map((one) => boxOf(one.kind, one.apiVersion, { ...metadata, ...one }));
+  const owners = references.map((owner) =>
+    boxOf(owner.kind, owner.apiVersion, { ...metadata, ...owner }),
+  );
   // The phase of a pod that fails again and again is Running.
   const state = kind === "Pod" ? pods[0]?.status : object.status?.phase;
   const own = boxOf(kind, apiVersion, metadata, state, references);
@@ -83,7 +85,7 @@ function boxOf(kind, apiVersion, metadata, state = "", owners = []) {
   return { id: metadata.uid, kind, name: metadata.name, state, from, href };
 }
 
-/** Return what stands between an object and its pods. @param {any} object */
+/** Return the intermediate owners of an object's pods. @param {any} object */
 export function useBetween({ metadata, kind }) {
   const kindBetween = BETWEEN[/** @type {keyof typeof BETWEEN} */ (kind)];
   const made = useSource(table(kindBetween ?? PODS, metadata.namespace));
@@ -133,11 +135,11 @@ function Lines({ boxes }) {
 /** @param {{columns: Box[][]}} props */
 function Drawing({ columns }) {
   const rows = Math.max(...columns.map((column) => column.length));
-  const places = new Map();
+  const positions = new Map();
   for (const [x, column] of columns.entries()) {
     for (const [y, box] of column.entries()) {
       const top = ((rows - column.length) * STEP) / 2 + y * STEP;
-      places.set(box.id, { x: x * (WIDTH + GAP), y: top });
+      positions.set(box.id, { x: x * (WIDTH + GAP), y: top });
     }
   }
   const width = columns.length * (WIDTH + GAP) - GAP;
@@ -147,10 +149,10 @@ function Drawing({ columns }) {
       aria-label="Diagram of related objects">
       ${columns.flat().flatMap((box) =>
         box.from
-          .filter((id) => places.has(id))
+          .filter((id) => positions.has(id))
           .map((id) => {
-            const start = places.get(id),
-              end = places.get(box.id);
+            const start = positions.get(id),
+              end = positions.get(box.id);
             const [x1, y1, x2, y2] = [
               start.x + WIDTH,
               start.y + HEIGHT / 2,
@@ -162,7 +164,7 @@ function Drawing({ columns }) {
           }),
       )}
       ${columns.flat().map((box) => {
-        const { x, y } = places.get(box.id);
+        const { x, y } = positions.get(box.id);
         const name = box.name.length > 26 ? `…${box.name.slice(-25)}` : box.name;
         return html`<a key=${box.id} href=${box.href} class=${toneOf(box.state)}>
           <title>${box.kind} ${box.name} ${box.state}</title>

@@ -4,7 +4,7 @@ import { html, useEffect, useState } from "../core/html.js";
 import { list } from "../core/lists.js";
 import { go, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
-import { Facts, Heading, Problem, State, Waiting } from "../show/basics.js";
+import { DescriptionList, Heading, Problem, State, Waiting } from "../show/basics.js";
 import { Log } from "../show/log.js";
 import { Age } from "../show/time.js";
 import { Duration } from "./duration.js";
@@ -16,7 +16,7 @@ export function Run({ path: [id] }) {
   const runs = useSource(list("runs"));
   const [failure, setFailure] = useState(/** @type {any} */ (null));
   const [old, setOld] = useState(/** @type {any} */ (null));
-  const run = runs.items.find((one) => one.id === id) ?? old;
+  const run = runs.items.find((candidate) => candidate.id === id) ?? old;
   const path = `api/v1/runs/${encodeURIComponent(id)}`;
   useEffect(() => {
     // The list has only the latest runs.
@@ -29,9 +29,9 @@ export function Run({ path: [id] }) {
   /** @param {string} action */
   const act = async (action) => {
     try {
-      const answer = await call(`${path}/${action}`, { method: "POST" });
+      const response = await call(`${path}/${action}`, { method: "POST" });
       setFailure(null);
-      if (action === "retry") go(to(["runs", answer.run.id]));
+      if (action === "retry") go(to(["runs", response.run.id]));
     } catch (error) {
       setFailure(error);
     }
@@ -45,7 +45,7 @@ export function Run({ path: [id] }) {
       ${!isOver && html`<button class="danger" onClick=${() => void act("cancel")}>Cancel</button>`}
     <//>
     ${failure && html`<${Problem} failure=${failure} />`}
-    <${Facts} facts=${[
+    <${DescriptionList} entries=${[
       ["State", html`<${State}>${run.state}<//>`],
       ["Exit code", run.exit_code],
       ["Reason", run.reason],

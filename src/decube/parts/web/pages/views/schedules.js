@@ -27,35 +27,35 @@ export function Schedules() {
     }
   };
   const columns = [
-    { name: "Name", value: (one) => one.name },
+    { name: "Name", value: (schedule) => schedule.name },
     {
       name: "Job",
-      value: (one) => one.job,
-      cell: (one) => html`<a href=${to(["jobs", one.job])}>${one.job}</a>`,
+      value: (schedule) => schedule.job,
+      cell: (schedule) => html`<a href=${to(["jobs", schedule.job])}>${schedule.job}</a>`,
     },
-    { name: "Times", value: (one) => one.at || `${one.cron} ${one.time_zone}` },
-    stateColumn("State", (one) => (one.paused ? "Paused" : "Active")),
+    { name: "Times", value: (schedule) => schedule.at || `${schedule.cron} ${schedule.time_zone}` },
+    stateColumn("State", (schedule) => (schedule.paused ? "Paused" : "Active")),
     {
       name: "Next",
-      value: (one) => Date.parse(one.next[0]),
-      cell: (one) => html`<${Age} of=${one.next[0]} />`,
+      value: (schedule) => Date.parse(schedule.next[0]),
+      cell: (schedule) => html`<${Age} of=${schedule.next[0]} />`,
     },
     {
       name: "Actions",
       value: () => "",
       width: 18,
-      cell: (one) => html`
-      <button onClick=${() => void act(one.name, "trigger")}>Run now</button>
-      <button onClick=${() => void act(one.name, one.paused ? "resume" : "pause")}>
-        ${one.paused ? "Resume" : "Pause"}</button>`,
+      cell: (schedule) => html`
+      <button onClick=${() => void act(schedule.name, "trigger")}>Run now</button>
+      <button onClick=${() => void act(schedule.name, schedule.paused ? "resume" : "pause")}>
+        ${schedule.paused ? "Resume" : "Pause"}</button>`,
     },
   ];
   return html`<${Heading} title="Schedules" />
     ${failure && html`<${Problem} failure=${failure} />`}
     <${Waiting} source=${schedules}>
       <${DataTable} name="schedules" columns=${columns} rows=${schedules.items} isCut=${schedules.isCut}
-        keyOf=${(one) => one.name}
-        empty=${html`There are no schedules. <code>decube jobs schedule create</code> makes one.`} />
+        keyOf=${(schedule) => schedule.name}
+        empty=${html`There are no schedules. <code>decube jobs schedule create</code> makes schedule.`} />
       ${schedules.items.length > 0 && html`<${Calendar} schedules=${schedules.items} />`}
     <//>`;
 }
@@ -64,20 +64,20 @@ export function Schedules() {
 function Calendar({ schedules }) {
   const now = useNow(HOUR_MS);
   const days = Array.from({ length: DAYS }, (_, place) => new Date(now + place * DAY_MS));
-  const active = schedules.filter((one) => !one.paused);
+  const active = schedules.filter((schedule) => !schedule.paused);
   const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
   return html`<h2>Next days <small class="soft">in the time of this browser, ${zone}</small></h2>
     <ol class="calendar">${days.map(
       (day) => html`<li key=${day.toDateString()}>
         <strong>${day.toLocaleDateString([], { weekday: "short", day: "numeric", month: "short" })}</strong>
-        ${active.map((one) => html`<${Runs} key=${one.name} schedule=${one} day=${day} />`)}</li>`,
+        ${active.map((schedule) => html`<${Runs} key=${schedule.name} schedule=${schedule} day=${day} />`)}</li>`,
     )}</ol>`;
 }
 
 /** The runs of a schedule on one day. @param {{schedule: any, day: Date}} props */
 function Runs({ schedule, day }) {
   const text = timesOn(
-    schedule.next.map((one) => new Date(one)),
+    schedule.next.map((time) => new Date(time)),
     day,
   );
   if (!text) return null;

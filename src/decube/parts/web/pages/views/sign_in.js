@@ -66,9 +66,9 @@ export function SignIn({ query }) {
     ${failure && html`<${Problem} failure=${failure} />`}
     <div class="note">
       ${known.map(
-        (one) => html`<p key=${one.issuer}>
+        (provider) => html`<p key=${provider.issuer}>
         <button class="primary" disabled=${isBusy} ref=${focused}
-          onClick=${() => void attempt(() => leaveFor(one, back))}>Continue with ${one.name}</button></p>`,
+          onClick=${() => void attempt(() => leaveFor(provider, back))}>Continue with ${provider.name}</button></p>`,
       )}
       ${known.length > 0 && html`<h2>Or with a code</h2>`}
       <p>Run this where you use DeCube, or on the machine of the server:</p>

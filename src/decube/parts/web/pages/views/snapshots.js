@@ -77,8 +77,8 @@ export function Snapshots() {
     setActivity(null);
     source.refresh();
   };
-  /** Wait for the answer of an action, and show its progress until then. */
-  const answerOf = (snapshot, action, show) => {
+  /** Wait for the response to an action, and show its progress until then. */
+  const responseOf = (snapshot, action, show) => {
     let isOver = false;
     const follow = async () => {
       for (;;) {
@@ -90,32 +90,36 @@ export function Snapshots() {
       }
     };
     void follow();
-    const answer = call(`${PATH}/${snapshot.id}/${action}`, { method: "POST" });
-    return answer.finally(() => (isOver = true));
+    const response = call(`${PATH}/${snapshot.id}/${action}`, { method: "POST" });
+    return response.finally(() => (isOver = true));
   };
-  const verify = (one) =>
-    act(`Checking ${nameOf(one)}`, async (show) =>
-      verified(one, await answerOf(one, "verify", show)),
+  const verify = (snapshot) =>
+    act(`Checking ${nameOf(snapshot)}`, async (show) =>
+      verified(snapshot, await responseOf(snapshot, "verify", show)),
     );
-  const restore = (one) =>
-    act(`Restoring ${nameOf(one)}`, async (show) =>
-      restored(one, await answerOf(one, "restore", show)),
+  const restore = (snapshot) =>
+    act(`Restoring ${nameOf(snapshot)}`, async (show) =>
+      restored(snapshot, await responseOf(snapshot, "restore", show)),
     );
   const isBusy = activity !== null;
   const columns = [
     { name: "Name", value: nameOf },
-    stateColumn("Status", (one) => one.status),
-    ageColumn("Created", (one) => one.created_at),
-    { name: "Size", value: (one) => one.size_bytes, cell: (one) => size(one.size_bytes) },
-    { name: "Revision", value: (one) => Number(one.etcd_revision) },
-    { name: "Kind", value: (one) => one.kind },
+    stateColumn("Status", (snapshot) => snapshot.status),
+    ageColumn("Created", (snapshot) => snapshot.created_at),
+    {
+      name: "Size",
+      value: (snapshot) => snapshot.size_bytes,
+      cell: (snapshot) => size(snapshot.size_bytes),
+    },
+    { name: "Revision", value: (snapshot) => Number(snapshot.etcd_revision) },
+    { name: "Kind", value: (snapshot) => snapshot.kind },
     {
       name: "Actions",
       value: () => "",
       width: 20,
-      cell: (one) => html`
-      <button disabled=${isBusy} onClick=${() => void verify(one)}>Verify</button>
-      <button disabled=${isBusy} class="danger" onClick=${() => setChosen(one)}>Restore…</button>`,
+      cell: (snapshot) => html`
+      <button disabled=${isBusy} onClick=${() => void verify(snapshot)}>Verify</button>
+      <button disabled=${isBusy} class="danger" onClick=${() => setChosen(snapshot)}>Restore…</button>`,
     },
   ];
   return html`<${Heading} title="Snapshots"><${NewSnapshot} isBusy=${isBusy}
@@ -133,7 +137,7 @@ export function Snapshots() {
     }
     <${Waiting} source=${source}>
       <${DataTable} name="snapshots" columns=${columns} rows=${source.items} isCut=${source.isCut}
-        keyOf=${(one) => one.id} empty="There is no snapshot yet." />
+        keyOf=${(snapshot) => snapshot.id} empty="There is no snapshot yet." />
     <//>`;
 }
 
@@ -159,7 +163,7 @@ function Progress({ text, progress }) {
 /** @param {Result} props */
 function Outcome({ text, isBad, errors = [] }) {
   return html`<div class="note ${isBad ? "danger" : "success"}" role="status">${text}
-    ${errors.length > 0 && html`<ul>${errors.map((one) => html`<li>${sentence(one)}</li>`)}</ul>`}</div>`;
+    ${errors.length > 0 && html`<ul>${errors.map((error) => html`<li>${sentence(error)}</li>`)}</ul>`}</div>`;
 }
 
 /** @param {{snapshot: any, restore: () => void, close: () => void}} props */

@@ -2,7 +2,7 @@
 import { html } from "../core/html.js";
 import { replication } from "../core/lists.js";
 import { useSource } from "../core/source.js";
-import { Facts, Heading, State, Waiting } from "../show/basics.js";
+import { DescriptionList, Heading, State, Waiting } from "../show/basics.js";
 
 export function Standbys() {
   const source = useSource(replication());
@@ -13,7 +13,7 @@ export function Standbys() {
       found &&
       found.role !== "none" &&
       html`
-      <${Facts} facts=${[
+      <${DescriptionList} entries=${[
         ["Role", html`<${State} tone="plain">${found.role}<//>`],
         ["Term", found.term],
         ["Revision", found.revision],
@@ -22,11 +22,11 @@ export function Standbys() {
         ["Conflict", found.conflict],
       ].filter(([, value]) => value)} />
       <ul class="list">${found.peers.map(
-        (one) => html`<li key=${one.address}>
-        <strong>${one.node_id || one.address}</strong>
-        <${State} tone=${one.connected ? "good" : "bad"}>${one.connected ? "" : "not "}connected<//>
-        <span class="soft">${one.role}, revision ${one.revision},
-          ${one.lag_seconds.toFixed(1)} s after its primary</span> ${one.error}</li>`,
+        (peer) => html`<li key=${peer.address}>
+        <strong>${peer.node_id || peer.address}</strong>
+        <${State} tone=${peer.connected ? "good" : "bad"}>${peer.connected ? "" : "not "}connected<//>
+        <span class="soft">${peer.role}, revision ${peer.revision},
+          ${peer.lag_seconds.toFixed(1)} s after its primary</span> ${peer.error}</li>`,
       )}</ul>`
     }<//>`;
 }

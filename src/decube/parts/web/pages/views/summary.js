@@ -1,9 +1,9 @@
-// The summary of an object: what is wrong with it, its state, what belongs to it, and its events.
+// The summary of an object: its problems, its state, related objects, and its events.
 import { html } from "../core/html.js";
 import { PODS, table } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
-import { Facts, Pairs, State, Waiting } from "../show/basics.js";
+import { DescriptionList, Pairs, State, Waiting } from "../show/basics.js";
 import { Age } from "../show/time.js";
 import { AttentionOfPods } from "./attention.js";
 import { Events } from "./events.js";
@@ -24,7 +24,7 @@ export function Summary({ object }) {
   return html`
     ${kind === "Pod" && html`<${Reasons} pod=${object} />`}
     ${kind === "Deployment" && html`<${AttentionOfPods} object=${object} />`}
-    <${Facts} facts=${[
+    <${DescriptionList} entries=${[
       ["Created", html`<${Age} of=${metadata.creationTimestamp} /> ago`],
       [
         "Phase",
@@ -57,27 +57,27 @@ function Reasons({ pod }) {
   const reasons = reasonsOf(pod);
   return (
     reasons.length > 0 &&
-    html`<div class="problem">${reasons.map((one) => html`<p key=${one}>${one}</p>`)}</div>`
+    html`<div class="problem">${reasons.map((reason) => html`<p key=${reason}>${reason}</p>`)}</div>`
   );
 }
 
 /** @param {{all: any[]}} props */
 function Containers({ all }) {
   return html`<h2>Containers</h2><ul class="list">${all.map(
-    (one) => html`
-    <li key=${one.name}><strong>${one.name}</strong> <${State}>${stateOf(one.state)}<//>
-      <span class="soft">${one.image}${one.restartCount > 0 && `, ${one.restartCount} restarts`}</span>
+    (entry) => html`
+    <li key=${entry.name}><strong>${entry.name}</strong> <${State}>${stateOf(entry.state)}<//>
+      <span class="soft">${entry.image}${entry.restartCount > 0 && `, ${entry.restartCount} restarts`}</span>
     </li>`,
   )}</ul>`;
 }
 
 /** @param {{all: any[]}} props */
 function Conditions({ all }) {
-  return html`<h2>Conditions</h2><ul class="list">${all.map((one) => {
-    const isGood = (one.status === "True") !== GOOD_IF_FALSE.test(one.type);
-    return html`<li key=${one.type}>
-      <${State} tone=${isGood ? "plain" : "bad"}>${one.type}: ${one.status}<//>
-      <span class="soft">${one.message || one.reason}</span></li>`;
+  return html`<h2>Conditions</h2><ul class="list">${all.map((condition) => {
+    const isGood = (condition.status === "True") !== GOOD_IF_FALSE.test(condition.type);
+    return html`<li key=${condition.type}>
+      <${State} tone=${isGood ? "plain" : "bad"}>${condition.type}: ${condition.status}<//>
+      <span class="soft">${condition.message || condition.reason}</span></li>`;
   })}</ul>`;
 }
 

@@ -42,7 +42,7 @@ function allowStyles() {
 /** @param {{pod: any}} props */
 export function Terminal({ pod }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
-  const names = pod.spec.containers.map((one) => one.name);
+  const names = pod.spec.containers.map((entry) => entry.name);
   const [container, setContainer] = useState(names[0]);
   const [isOpen, setIsOpen] = useState(false);
   const [hasFailed, setHasFailed] = useState(false);
@@ -112,7 +112,7 @@ function connect(screen, box, pod, container) {
     message.set(content, 1);
     socket.send(message);
   };
-  /** What was typed before the connection was open. @type {string[]} */
+  /** Input from before the connection was open. @type {string[]} */
   const early = [];
   const resize = () => send(SIZE, JSON.stringify({ Width: screen.cols, Height: screen.rows }));
   let wasOpen = false;
@@ -134,7 +134,7 @@ function connect(screen, box, pod, container) {
   });
   socket.addEventListener("close", async ({ reason }) => {
     if (isGone) return;
-    // Browsers hide why a connection was refused, but a normal request learns it.
+    // Browsers hide why a connection was rejected, but a normal request gets the error.
     const why = wasOpen
       ? reason
       : await request(path).then(
