@@ -23,7 +23,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.access.part import AccessPart
-from decube.parts.etcd_clusters.known_clusters import KnownClusters
+from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
 from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
@@ -119,7 +119,7 @@ async def parts_over(store: Store, metrics: CollectorRegistry) -> AsyncIterator[
                 snapshots,
                 ReplicationPart(store, None, NODE, metrics),
                 AccessPart(store, unreadable, control, "embedded"),
-                EtcdClustersPart(KnownClusters(None, (), SystemClock())),
+                EtcdClustersPart(ClusterStatusCache(None, (), SystemClock())),
                 WebPart(LiveUpdates(store, NODE, metrics, SystemClock()), _sessions(), control),
             )
         finally:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from decube.parts.etcd_clusters.api.metrics import Counters, page
+from decube.parts.etcd_clusters.api.metrics import ManagerCounters, render_metrics
 from decube.parts.etcd_clusters.gossip import GossipStatistics
 from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
 
@@ -25,11 +25,11 @@ def cluster_page() -> str:
         last_verified=at,
         last_removal=at,
     )
-    gossip = GossipStatistics(frames_sent=1, frames_received=2, frames_refused={'a "key"': 3})
-    counters = Counters(
+    gossip = GossipStatistics(frames_sent=1, frames_received=2, frames_rejected={'a "key"': 3})
+    counters = ManagerCounters(
         etcd_restarts=4,
         backup_failing=False,
         gossip=gossip,
         certificates={"peer": datetime(2027, 1, 1, tzinfo=UTC)},
     )
-    return page(status, counters).decode()
+    return render_metrics(status, counters).decode()

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.parts.etcd_clusters.backups.manifest import Backup
-    from decube.parts.etcd_clusters.backups.service import Backups
+    from decube.parts.etcd_clusters.backups.service import BackupService
 
 PAGE_BYTES = 4096
 CA_HASH = bytes(range(32))
@@ -57,12 +57,12 @@ def e2d_file(content: bytes, *, compressed: bool = False, key: bytes | None = No
     return gzip.compress(content, 0 if key else 9) if compressed else content
 
 
-def backups_in(directory: Path, key: bytes | None = None, **settings: Any) -> Backups:  # noqa: ANN401
+def backups_in(directory: Path, key: bytes | None = None, **settings: Any) -> BackupService:  # noqa: ANN401
     """Open backups on the local disk, or where the settings say."""
     return open_backups(BackupSettings(**settings), directory, key)
 
 
-async def create(backups: Backups, content: bytes, revision: int = 7) -> Backup:
+async def create(backups: BackupService, content: bytes, revision: int = 7) -> Backup:
     """Create a backup of a database."""
     return await backups.create(
         stream(sent(content)), revision=revision, cluster_id=CLUSTER_ID, etcd_version="3.7.1"

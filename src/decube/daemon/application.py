@@ -38,7 +38,7 @@ from decube.model.replication import NOT_REPLICATED
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.access.local_access import LocalAccessPart
 from decube.parts.access.part import AccessPart
-from decube.parts.etcd_clusters.known_clusters import KnownClusters
+from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
 from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
@@ -179,7 +179,7 @@ async def web_parts(
 ) -> tuple[Part, ...]:
     """Return the parts that only the web page needs."""
     settings, clock = node.settings, SystemClock()
-    clusters = KnownClusters(node.cluster, settings.api.rest.cluster_managers, clock)
+    clusters = ClusterStatusCache(node.cluster, settings.api.rest.cluster_managers, clock)
     live = LiveUpdates(
         web.store,
         node,

@@ -22,7 +22,7 @@ from decube.serving.part import Task
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.configuration.file import ClusterFile
-    from decube.parts.etcd_clusters.configuration.translation import Translated
+    from decube.parts.etcd_clusters.configuration.translation import ManagerConfig
 
 _log = structlog.get_logger("decube.cluster")
 
@@ -39,7 +39,7 @@ def run_manager(file: ClusterFile, *, log_level: str) -> int:
     return 0
 
 
-async def _run(translated: Translated, ready: asyncio.Event, stop: asyncio.Event) -> None:
+async def _run(translated: ManagerConfig, ready: asyncio.Event, stop: asyncio.Event) -> None:
     options, surroundings = translated
     if not surroundings.gossip.keys:
         _log.warning(

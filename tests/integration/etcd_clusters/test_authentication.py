@@ -10,10 +10,10 @@ from tests.support.node import EtcdProcess
 from tests.support.peers import ETCD_VERSIONS
 
 from decube.kit.errors import Unauthenticated
-from decube.parts.etcd_clusters.members.client import EtcdMembers, EtcdUser
+from decube.parts.etcd_clusters.members.client import EtcdGatewayClient, EtcdUser
 from decube.parts.etcd_clusters.members.gateway import Gateway
 from decube.parts.etcd_clusters.members.keys import SharedKeys
-from decube.parts.etcd_clusters.members.messages import Answer
+from decube.parts.etcd_clusters.members.messages import EtcdResponse
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -31,13 +31,13 @@ def test_a_user_logs_in_when_authentication_is_enabled(tmp_path: Path, version: 
     """Etcd reports a missing token as an invalid argument, so the manager never logged in."""
 
     async def use(url: str) -> None:
-        members = EtcdMembers(Gateway(), EtcdUser("root", "secret"))
+        members = EtcdGatewayClient(Gateway(), EtcdUser("root", "secret"))
         for path, request in ENABLE:
-            await members.call(url, f"/v3/auth/{path}", request, Answer)
+            await members.call(url, f"/v3/auth/{path}", request, EtcdResponse)
         assert (await SharedKeys(members, url).settings()).size == 0
         assert (await members.status(url)).leader
         with pytest.raises(Unauthenticated, match="user name is empty"):
-            await SharedKeys(EtcdMembers(Gateway()), url).settings()
+            await SharedKeys(EtcdGatewayClient(Gateway()), url).settings()
 
     with EtcdProcess(tmp_path, version=version) as etcd:
         etcd.ensure_started()

@@ -18,7 +18,7 @@ from decube.parts.etcd_clusters.backups.places import FOLDER
 from decube.parts.etcd_clusters.backups.service import (
     ABANDONED_LOCALLY_AFTER_S,
     BackupOptions,
-    Backups,
+    BackupService,
     BackupStore,
 )
 
@@ -44,7 +44,9 @@ asyncio.run(backups.create(endless(), revision=9, cluster_id="", etcd_version=""
 async def test_a_killed_manager_leaves_no_backup(tmp_path: Path) -> None:
     clock = ManualClock()
     index = ManifestIndex(DirectoryLocation(tmp_path), BACKUP_FORMAT, FOLDER)
-    backups = Backups(BackupStore(index, is_own=True), BackupOptions(scratch=tmp_path, clock=clock))
+    backups = BackupService(
+        BackupStore(index, is_own=True), BackupOptions(scratch=tmp_path, clock=clock)
+    )
     before = await create(backups, DATABASE)
 
     def has_a_chunk() -> bool:

@@ -14,7 +14,7 @@ from tools.ports import free_port
 
 from decube.parts.etcd_clusters.process.binary import Version, find_binary
 from decube.parts.etcd_clusters.process.flags import command_line
-from decube.parts.etcd_clusters.process.options import Founding, MemberOptions, Tuning
+from decube.parts.etcd_clusters.process.options import InitialCluster, MemberOptions, Tuning
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -52,7 +52,7 @@ async def test_etcd_starts_with_every_setting(tmp_path: Path, line: str) -> None
         peer_url=peer,
         tuning=ALL_TUNING,
     )
-    founding = Founding(members={"m1": peer}, state="new", token="")
+    founding = InitialCluster(members={"m1": peer}, state="new", token="")
     log = tmp_path / "log"
     with log.open("wb") as output:
         process = subprocess.Popen(  # noqa: ASYNC220 - it only starts

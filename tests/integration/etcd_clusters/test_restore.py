@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from tests.support.node import ServerProcess
 
     from decube.parts.etcd_clusters.backups.manifest import Backup
-    from decube.parts.etcd_clusters.backups.service import Backups
+    from decube.parts.etcd_clusters.backups.service import BackupService
 
     Start = Callable[..., EtcdProcess]
 
@@ -84,7 +84,7 @@ def saved(etcd: EtcdProcess) -> bytes:
     return file.read_bytes()
 
 
-async def create(backups: Backups, database: bytes) -> Backup:
+async def create(backups: BackupService, database: bytes) -> Backup:
     return await backups.create(
         stream(database, 1 << 15), revision=2, cluster_id="", etcd_version=""
     )

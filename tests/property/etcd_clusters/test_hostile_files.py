@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from tests.support.etcd_backups import CA_HASH, PAGE_BYTES, database, e2d_file, sent
 
 from decube.kit.errors import Damaged, Denied, Unimplemented
-from decube.parts.etcd_clusters.backups.e2d_format import decode
+from decube.parts.etcd_clusters.backups.e2d_format import decode_e2d_snapshot
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ def test_a_changed_file_of_e2d_gives_its_database_or_an_error(
     changed = file[:start] + data.draw(st.binary(max_size=64)) + file[end:]
     length = data.draw(st.integers(1, 5000))
     try:
-        found = b"".join(decode(pieces(changed, length), CA_HASH))
+        found = b"".join(decode_e2d_snapshot(pieces(changed, length), CA_HASH))
     except (Damaged, Denied):
         return
     # A plain file has no checksum, except that of its first page.
@@ -100,6 +100,6 @@ def test_a_bomb_is_not_decompressed() -> None:
             yield piece
 
     with pytest.raises(Damaged, match="longer than its database"):
-        for _ in decode(counted(), None):
+        for _ in decode_e2d_snapshot(counted(), None):
             pass
     assert taken < 10

@@ -26,9 +26,9 @@ def init(*, directory: Directory = Path(), output: Form = "table") -> None:
         decube cluster certs init --cert-dir /etc/decube/certs
     """
     from decube.kit.clock import SystemClock
-    from decube.parts.etcd_clusters.certificates import create_authority
+    from decube.parts.etcd_clusters.certificates import create_ca
 
-    files = create_authority(directory, SystemClock().now())
+    files = create_ca(directory, SystemClock().now())
     print_written([files.certificate, files.key], output)
 
 

@@ -17,14 +17,14 @@ def change(
     *,
     dry_run: bool,
 ) -> dict[str, Any]:
-    """Make or plan a change, and print its steps."""
-    done: dict[str, Any] = manager.connect().call("POST", path, {**body, "dry_run": dry_run})
+    """Send a change request to the manager, and print the steps that it reports."""
+    plan: dict[str, Any] = manager.connect().call("POST", path, {**body, "dry_run": dry_run})
     if output != "table":
-        print_object(done, output)
-        return done
-    for step in done["steps"]:
+        print_object(plan, output)
+        return plan
+    for step in plan["steps"]:
         print_line(f"{'would: ' if dry_run else ''}{step}")
-    return done
+    return plan
 
 
 def pause(

@@ -1,4 +1,4 @@
-"""Finds the manager of this machine, and talks to it through the socket in its directory."""
+"""Locates this machine's manager, and calls its API over the Unix socket in its directory."""
 
 import contextlib
 import http.client
@@ -12,7 +12,7 @@ from decube.client.responses import decode_response, error_from_response
 from decube.kit.errors import DecubeError, Denied, Invalid, Unavailable, system_reason
 from decube.kit.http.connections import new_connection
 
-ANSWER_S_MAX: Final = 60.0
+_READ_S_MAX: Final = 60.0
 # A change can begin with a backup.
 CHANGE_S_MAX: Final = 3600.0
 # In the data directory of `decube cluster run`, and of `decube up` with the backend `cluster`.
@@ -22,25 +22,25 @@ _OK_BELOW: Final = 300
 
 
 def find_manager(config: str, data_dir: Path | None) -> "ManagerClient":
-    """Return a client for the manager of a file or directory, or in the usual places.
+    """Return a client for the manager of a configuration file, a data directory, or the default.
 
     Raises `Unavailable` if none runs, and `Invalid` for a file that cannot be read.
     """
-    places = list(dict.fromkeys(_places(config, data_dir)))
-    closed: list[Path] = []
-    for place in places:
+    directories = list(dict.fromkeys(_data_directories(config, data_dir)))
+    forbidden: list[Path] = []
+    for directory in directories:
         for name in _SOCKETS:
             try:
-                if (place / name).is_socket():
-                    return ManagerClient(place / name)
+                if (directory / name).is_socket():
+                    return ManagerClient(directory / name)
             except PermissionError:
-                closed.append(place)
-    if closed:
-        raise _of_another_user(closed[0])
-    raise _absent(" or ".join(map(str, places)))
+                forbidden.append(directory)
+    if forbidden:
+        raise _permission_denied(forbidden[0])
+    raise _not_running(" or ".join(map(str, directories)))
 
 
-def _places(config: str, data_dir: Path | None) -> Iterator[Path]:
+def _data_directories(config: str, data_dir: Path | None) -> Iterator[Path]:
     if data_dir is not None:
         yield data_dir
         return
@@ -74,63 +74,63 @@ def _data_dir_of(config: str) -> Path:
         return data_directory.choose(settings.node.data_dir, os.environ)
 
 
-def _absent(places: str) -> Unavailable:
+def _not_running(directories: str) -> Unavailable:
     return Unavailable(
-        f"no manager runs on {places}",
+        f"no manager runs on {directories}",
         hint="`decube cluster run -c FILE` starts it; -c FILE or --data-dir DIR selects another",
     )
 
 
-def _of_another_user(place: Path) -> Denied:
+def _permission_denied(directory: Path) -> Denied:
     return Denied(
-        f"the data directory {place} belongs to another user",
+        f"the data directory {directory} belongs to another user",
         hint="run this command as that user, or with sudo",
     )
 
 
 class ManagerClient:
-    """Calls one manager. Each call has its own connection."""
+    """A client of a manager's HTTP API on its Unix socket, with one connection per call."""
 
     def __init__(self, path: Path, timeout_s: float | None = None) -> None:
         self._path = path
         self._timeout_s = timeout_s
 
     def within(self, timeout_s: float) -> "ManagerClient":
-        """Return a client that waits only for this time."""
+        """Return a copy of this client with another timeout."""
         return ManagerClient(self._path, timeout_s)
 
     def call(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401 - any JSON
-        """Make a request and return the answer. Raises the error in it."""
-        with self._answer(method, path, body) as answer:
-            return decode_response(answer.read(), answer.status)
+        """Send a request and return the decoded JSON response. Raises `DecubeError`."""
+        with self._request(method, path, body) as response:
+            return decode_response(response.read(), response.status)
 
     def lines(self, path: str, body: object) -> Iterator[Any]:
-        """Start a long operation and yield what it reports. Raises the error that ends it."""
-        with self._answer("POST", path, body) as answer:
-            for line in answer:
-                yield decode_response(line, answer.status)
+        """POST a request, and yield the JSON lines that it streams back. Raises `DecubeError`."""
+        with self._request("POST", path, body) as response:
+            for line in response:
+                yield decode_response(line, response.status)
 
     @contextlib.contextmanager
-    def _answer(self, method: str, path: str, body: object) -> Iterator[http.client.HTTPResponse]:
+    def _request(self, method: str, path: str, body: object) -> Iterator[http.client.HTTPResponse]:
         import json
 
-        place = self._path.parent.parent
-        usual_s = ANSWER_S_MAX if method == "GET" else CHANGE_S_MAX
-        connection = new_connection(self._path, timeout_s=self._timeout_s or usual_s)
+        directory = self._path.parent.parent
+        default_s = _READ_S_MAX if method == "GET" else CHANGE_S_MAX
+        connection = new_connection(self._path, timeout_s=self._timeout_s or default_s)
         try:
             content = None if body is None else json.dumps(body)
             connection.request(method, path, body=content)
-            answer = connection.getresponse()
-            if answer.status >= _OK_BELOW:
-                raise error_from_response(answer.status, answer.read())
-            yield answer
+            response = connection.getresponse()
+            if response.status >= _OK_BELOW:
+                raise error_from_response(response.status, response.read())
+            yield response
         except TimeoutError as error:
-            raise Unavailable(f"the manager on {place} does not answer") from error
+            raise Unavailable(f"the manager on {directory} does not answer") from error
         except PermissionError as error:
-            raise _of_another_user(place) from error
+            raise _permission_denied(directory) from error
         except http.client.HTTPException as error:
-            raise Unavailable(f"the manager on {place} stopped during the call") from error
+            raise Unavailable(f"the manager on {directory} stopped during the call") from error
         except OSError as error:
-            raise _absent(f"{place} ({system_reason(error)})") from error
+            raise _not_running(f"{directory} ({system_reason(error)})") from error
         finally:
             connection.close()

@@ -12,9 +12,9 @@ FILE_DEFAULT: Final = "config.yaml"
 
 
 def read_text_of(config: str) -> tuple[str, str]:
-    """Return the text of a file, and its name for messages. Raises `Invalid`.
+    """Return the text of a configuration file, and its name for messages. Raises `Invalid`.
 
-    Without a name it is `config.yaml`, or empty if that does not exist.
+    The default is `config.yaml`, or an empty text if that file does not exist.
     """
     if config == STDIN:
         content, name = read_input(), "stdin"

@@ -1,4 +1,4 @@
-"""Options of the commands that ask a manager."""
+"""The options shared by the commands that call a manager."""
 
 from dataclasses import dataclass
 from pathlib import Path

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from cyclopts import Parameter
 
-from decube.cli.cluster.start import Given, start
+from decube.cli.cluster.start import RunOptions, start
 
 
 def run(
@@ -24,4 +24,4 @@ def run(
 
         decube cluster run -c cluster.yaml
     """
-    return start(Given(config, verbose))
+    return start(RunOptions(config, verbose))

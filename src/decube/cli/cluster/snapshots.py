@@ -51,20 +51,20 @@ def list_snapshots(*, manager: ManagerOptions = ManagerOptions(), output: Form =
 
         decube cluster snapshot list
     """
-    found = manager.connect().call("GET", "/snapshots")
+    backups = manager.connect().call("GET", "/snapshots")
     if output != "table":
-        print_object(found, output)
+        print_object(backups, output)
         return
     rows = [
         (
-            one["id"],
-            f"{one['created_at'][:19]}Z",
-            str(one["revision"]),
-            size_text(one["size_bytes"]),
-            "yes" if one["verified"] else "no",
-            one["location"],
+            backup["id"],
+            f"{backup['created_at'][:19]}Z",
+            str(backup["revision"]),
+            size_text(backup["size_bytes"]),
+            "yes" if backup["verified"] else "no",
+            backup["location"],
         )
-        for one in found
+        for backup in backups
     ]
     print_table(_BACKUPS, rows)
     if not rows:
@@ -86,7 +86,7 @@ def restore(
     manager: ManagerOptions = ManagerOptions(),
     output: Form = "table",
 ) -> None:
-    """Found the cluster again from a backup.
+    """Bootstrap the cluster again from a backup.
 
     This machine restores the backup, and the others join it with a copy. If
     machines have data, this needs --replace-data and asks first: the data is set

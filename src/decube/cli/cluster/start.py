@@ -1,7 +1,7 @@
-"""Starts a manager, with or without the argument parser.
+"""Starts a manager, bypassing the argument parser where possible.
 
-The parser takes 6 MB of memory, which a manager would keep. `decube cluster run` usually has at
-most a file, which this module reads itself. The parser handles everything else.
+The parser takes 6 MB of memory, which a long-running manager would keep. This module parses the
+common arguments of `decube cluster run` itself, and leaves everything else to the parser.
 """
 
 from collections.abc import Sequence
@@ -16,35 +16,35 @@ _VERBOSE: Final = ("--verbose", "-v")
 
 
 @dataclass(frozen=True)
-class Given:
+class RunOptions:
     """The options of `decube cluster run`."""
 
     config: str = ""
     verbose: bool = False
 
 
-def start(given: Given) -> int:
+def start(options: RunOptions) -> int:
     """Run a manager until a signal; return the exit code. Raises `DecubeError`."""
-    text, name = read_text_of(given.config)
+    text, name = read_text_of(options.config)
     from decube.parts.etcd_clusters.configuration.file import read_cluster_file
 
     file = read_cluster_file(text, name)
     import_structlog()
     from decube.daemon.cluster_manager import run_manager
 
-    return run_manager(file, log_level="debug" if given.verbose else "info")
+    return run_manager(file, log_level="debug" if options.verbose else "info")
 
 
-def read_plainly(arguments: Sequence[str]) -> Given | None:
-    """Parse the arguments if they are as usual, else return None."""
+def read_plainly(arguments: Sequence[str]) -> RunOptions | None:
+    """Parse `--config` and `--verbose`. Return None if there is any other argument."""
     config, verbose = "", False
-    left = list(arguments)
-    while left:
-        option, equals, value = left.pop(0).partition("=")
+    remaining = list(arguments)
+    while remaining:
+        option, equals, value = remaining.pop(0).partition("=")
         if option in _VERBOSE and not equals:
             verbose = True
-        elif option in _FILE and (equals or left):
-            config = value if equals else left.pop(0)
+        elif option in _FILE and (equals or remaining):
+            config = value if equals else remaining.pop(0)
         else:
             return None
-    return Given(config, verbose)
+    return RunOptions(config, verbose)

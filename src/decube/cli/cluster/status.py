@@ -1,4 +1,4 @@
-"""`decube cluster status`, `members` and `history`: what a manager knows."""
+"""`decube cluster status`, `members` and `history`: the commands that read a cluster's state."""
 
 import sys
 import threading
@@ -42,69 +42,69 @@ def status(
     """
     client = manager.connect()
     while True:
-        found = client.call("GET", "/cluster")
+        cluster = client.call("GET", "/cluster")
         if watch and output == "table" and sys.stdout.isatty():
             sys.stdout.write(_CLEAR)
-        _print_status(found, output)
+        _print_status(cluster, output)
         if not watch:
-            return 0 if found["healthy"] else _UNHEALTHY
+            return 0 if cluster["healthy"] else _UNHEALTHY
         threading.Event().wait(WATCH_S)
 
 
-def _print_status(found: dict[str, Any], output: Form) -> None:
+def _print_status(cluster: dict[str, Any], output: Form) -> None:
     if output != "table":
-        print_object(found, output)
+        print_object(cluster, output)
         return
-    for name, text in _summary(found):
-        print_line(f"{name:<10} {text}")
+    for name, value in _summary(cluster):
+        print_line(f"{name:<10} {value}")
     print_line("")
-    print_machines(found["machines"], said=found["reason"])
+    print_machines(cluster["machines"], cluster_reason=cluster["reason"])
 
 
-def _summary(found: dict[str, Any]) -> list[tuple[str, str]]:
-    """Return the answers to what an administrator asks first."""
-    count = found["tolerates"]
+def _summary(cluster: dict[str, Any]) -> list[tuple[str, str]]:
+    """Return the labeled summary lines: health, leader, blocked changes and backups."""
+    count = cluster["tolerates"]
     failures = "no member may fail" if not count else f"{count} more can fail"
-    health = f"healthy, {failures}" if found["healthy"] else f"unhealthy: {found['reason']}"
-    lines = [("cluster", health), ("leader", found["leader"] or "none")]
-    if found["waits_for"]:
-        lines.append(("waits", found["waits_for"]))
-    if found["paused"]:
-        lines.append(("paused", f"{found['paused']}; `decube cluster resume` ends it"))
-    lines.append(("backup", _backup(found)))
+    health = f"healthy, {failures}" if cluster["healthy"] else f"unhealthy: {cluster['reason']}"
+    lines = [("cluster", health), ("leader", cluster["leader"] or "none")]
+    if cluster["waits_for"]:
+        lines.append(("waits", cluster["waits_for"]))
+    if cluster["paused"]:
+        lines.append(("paused", f"{cluster['paused']}; `decube cluster resume` ends it"))
+    lines.append(("backup", _backup(cluster)))
     return lines
 
 
-def _backup(found: dict[str, Any]) -> str:
+def _backup(cluster: dict[str, Any]) -> str:
     """Return when the newest backup was created, and whether backups fail."""
-    unknown = "none yet" if found["healthy"] else "unknown while the cluster is unhealthy"
-    newest: str = found["last_backup"] or unknown
+    unknown = "none yet" if cluster["healthy"] else "unknown while the cluster is unhealthy"
+    newest: str = cluster["last_backup"] or unknown
     # An older manager does not report it.
-    problem = found.get("backup_problem", "")
+    problem = cluster.get("backup_problem", "")
     return f"failing: {problem} (newest: {newest})" if problem else newest
 
 
-def print_machines(machines: list[dict[str, Any]], said: str = "") -> None:
-    """Print a table of machines. A reason that was `said` above is not repeated."""
+def print_machines(machines: list[dict[str, Any]], cluster_reason: str = "") -> None:
+    """Print a table of machines, without repeating the `cluster_reason` printed above it."""
     rows = [
         (
-            one["name"],
-            one["role"],
-            "yes" if one["healthy"] else "no",
-            one["client_url"],
-            one["version"],
-            " ".join([*one["alarms"], _reason(one, said)]).strip(),
-            size_text(one["db_size_bytes"]) if one["db_size_bytes"] else "",
-            str(one["lag"]),
+            machine["name"],
+            machine["role"],
+            "yes" if machine["healthy"] else "no",
+            machine["client_url"],
+            machine["version"],
+            " ".join([*machine["alarms"], _reason(machine, cluster_reason)]).strip(),
+            size_text(machine["db_size_bytes"]) if machine["db_size_bytes"] else "",
+            str(machine["lag"]),
         )
-        for one in machines
+        for machine in machines
     ]
     print_table(_MACHINES, rows)
 
 
-def _reason(machine: dict[str, Any], said: str) -> str:
+def _reason(machine: dict[str, Any], cluster_reason: str) -> str:
     reason: str = machine["reason"]
-    return "see above" if said and reason == said else reason
+    return "see above" if cluster_reason and reason == cluster_reason else reason
 
 
 def members(*, manager: ManagerOptions = ManagerOptions(), output: Form = "table") -> None:
@@ -115,11 +115,11 @@ def members(*, manager: ManagerOptions = ManagerOptions(), output: Form = "table
         decube cluster members
         decube cluster members -o json
     """
-    found = manager.connect().call("GET", "/members")
+    machines = manager.connect().call("GET", "/members")
     if output == "table":
-        print_machines(found)
+        print_machines(machines)
     else:
-        print_object(found, output)
+        print_object(machines, output)
 
 
 def history(
@@ -135,11 +135,14 @@ def history(
         decube cluster history
         decube cluster history --limit 0 -o json
     """
-    found = _events(manager.connect(), limit)
+    events = _events(manager.connect(), limit)
     if output != "table":
-        print_object(found, output)
+        print_object(events, output)
         return
-    rows = [(one["at"][:19] + "Z", one["machine"], one["action"], one["details"]) for one in found]
+    rows = [
+        (event["at"][:19] + "Z", event["machine"], event["action"], event["details"])
+        for event in events
+    ]
     print_table(Columns(("TIME", "MACHINE", "CHANGE", "REASON"), 3, "REASON"), rows)
 
 

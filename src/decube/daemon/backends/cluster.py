@@ -88,7 +88,7 @@ async def _remote_options(
 ) -> RemoteOptions:
     """Return all members as endpoints, this machine's first."""
     local = manager.context.options.local_url
-    member_list = await manager.context.members.members(local)
+    member_list = await manager.context.etcd.list_members(local)
     other_urls = {url for member in member_list.members for url in member.client_urls}
     other_urls.discard(manager.context.options.member.client_url)
     config = settings.store
@@ -160,12 +160,12 @@ class ClusterHealth:
 
     def _reason(self, fallback: str) -> str:
         """Prefer the manager's reason, which names the machine and the cause."""
-        return self._manager.context.machines.card.reason or fallback
+        return self._manager.context.machines.metadata.reason or fallback
 
     async def _poll_alarm(self) -> str:
         context = self._manager.context
         try:
-            response = await context.members.alarms(context.options.local_url)
+            response = await context.etcd.alarms(context.options.local_url)
         except DecubeError:
             return self._alarm
         return next((alarm.alarm for alarm in response.alarms if alarm.alarm == "NOSPACE"), "")

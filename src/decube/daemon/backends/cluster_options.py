@@ -16,13 +16,13 @@ from decube.parts.etcd_clusters.certificates import derive_authority
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
 from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 from decube.parts.etcd_clusters.gossip import GossipOptions
-from decube.parts.etcd_clusters.gossip_keys import key_of
-from decube.parts.etcd_clusters.manager import Surroundings
+from decube.parts.etcd_clusters.gossip_keys import derive_gossip_key
+from decube.parts.etcd_clusters.manager import ManagerDependencies
 from decube.parts.etcd_clusters.member_tls import MemberTls, tls_next_to
-from decube.parts.etcd_clusters.members.client import EtcdMembers, EtcdUser
+from decube.parts.etcd_clusters.members.client import EtcdGatewayClient, EtcdUser
 from decube.parts.etcd_clusters.members.gateway import Gateway
 from decube.parts.etcd_clusters.members.tls import ClientTls
-from decube.parts.etcd_clusters.options import AuthorityOptions, ManagerOptions
+from decube.parts.etcd_clusters.options import CaOptions, ManagerOptions
 from decube.parts.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ _LOCAL: Final = ("localhost", "127.0.0.1")
 class ClusterTls(NamedTuple):
     """The CA of a cluster, and the certificates of this machine."""
 
-    authority: AuthorityOptions
+    authority: CaOptions
     files: MemberTls
 
 
@@ -62,7 +62,7 @@ def derive_certificates(
     advertised = node.advertise_host or node.advertise_address.rpartition(":")[0].strip("[]")
     hosts = (local.peer.host, advertised or node.listen_address.host, *_LOCAL)
     return ClusterTls(
-        AuthorityOptions(
+        CaOptions(
             certificate=ca.certificate,
             key=ca.key,
             hosts=tuple(dict.fromkeys(host for host in hosts if host)),
@@ -109,13 +109,13 @@ def manager_options(
         restore=settings.cluster.restore,
         dead_after_s=settings.cluster.replace_after.seconds,
         has_peers=len(settings.node.peer_addresses) > 1,
-        authority=derived.authority if derived else None,
+        ca=derived.authority if derived else None,
     )
 
 
 def surroundings(
     settings: Settings, local: LocalMember, data_directory: Path, tls: ClientTls | None
-) -> Surroundings:
+) -> ManagerDependencies:
     """Return the dependencies of the manager. Raises `Invalid` for certificates and secrets."""
     gossip = [_gossip_address(peer) for peer in settings.node.peer_addresses]
     snapshots = settings.snapshot
@@ -131,17 +131,17 @@ def surroundings(
     user = None
     if settings.store.username:
         user = EtcdUser(settings.store.username, settings.store.password)
-    return Surroundings(
+    return ManagerDependencies(
         gossip=GossipOptions(
             listen=str(_listen_address(_gossip_address(local.peer))),
             advertise=str(_gossip_address(local.peer)),
             label="decube",
-            keys=tuple(map(key_of, configured_secrets(settings.cluster))),
+            keys=tuple(map(derive_gossip_key, configured_secrets(settings.cluster))),
         ),
         discovery=open_discovery(
             DiscoverySettings(initial_peers=tuple(map(str, gossip))), local.peer.port
         ),
-        members=EtcdMembers(Gateway(tls), user),
+        etcd=EtcdGatewayClient(Gateway(tls), user),
         backups=open_backups(
             backups,
             data_directory / DIRECTORY / "manager",

@@ -1,7 +1,8 @@
-"""The card of a machine: what its manager publishes to the others by gossip.
+"""Member metadata: the state that each machine's manager publishes to the others by gossip.
 
-Only the machine itself writes its card, and the newest one wins. Cards arrive late, so every
-decision that needs agreement compares the cards of all machines that it concerns.
+Only a machine itself writes its metadata, and the newest version wins. It arrives with a delay, so
+every decision that needs agreement compares the metadata of all machines involved. Managers of
+different releases exchange these structs, so their field names are fixed.
 """
 
 from __future__ import annotations
@@ -13,23 +14,23 @@ import msgspec
 
 from decube.parts.etcd_clusters.members.messages import NO_MEMBER, MemberId
 
-# waiting: without data, until the machines agree or a cluster accepts this one.
-# spare: without data, and the cluster is complete.
-# starting: with data, etcd does not answer yet.
-# running: etcd answers.
-# stopped: with data, and etcd cannot run; `reason` says why.
+# waiting: has no data, and waits to bootstrap or join a cluster.
+# spare: has no data, and the cluster already has all its members.
+# starting: has data, but etcd does not respond yet.
+# running: etcd responds.
+# stopped: has data, but etcd cannot run; `reason` says why.
 Phase = Literal["waiting", "spare", "starting", "running", "stopped"]
 
 
-class Founder(msgspec.Struct, frozen=True, order=True):
-    """A machine of a proposal."""
+class InitialMember(msgspec.Struct, frozen=True, order=True):
+    """An initial member of a proposed cluster, as in etcd's `--initial-cluster`."""
 
     name: str
     peer_url: str
 
 
-class Source(msgspec.Struct, frozen=True, kw_only=True):
-    """The backup that a cluster starts from. All machines read the same one."""
+class RestoreSource(msgspec.Struct, frozen=True, kw_only=True):
+    """The backup from which all initial members of a new cluster restore their data."""
 
     backup: str
     checksum: str
@@ -37,33 +38,33 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
     raise_revision_by: int = 0
 
 
-class Proposal(msgspec.Struct, frozen=True, kw_only=True):
-    """A cluster that a machine proposes. Each machine accepts only rising rounds."""
+class BootstrapProposal(msgspec.Struct, frozen=True, kw_only=True):
+    """A proposal to bootstrap a cluster. A machine accepts only increasing rounds."""
 
     round: int
     proposer: str
-    founders: tuple[Founder, ...]
+    founders: tuple[InitialMember, ...]
     token: str
-    source: Source | None = None
+    source: RestoreSource | None = None
 
 
-class Order(msgspec.Struct, frozen=True, kw_only=True):
-    """An administrator's decision: one machine founds the cluster again, and the others join it.
+class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True):
+    """An administrator's order to restore: one machine bootstraps anew, and the others join it.
 
-    Data of the clusters that it replaces is worth nothing any more, wherever it comes back.
+    Data of the replaced clusters is obsolete from then on, on whichever machine it reappears.
     """
 
     given_at: datetime
-    # The machine where it was given, which founds the cluster.
+    # The machine on which the order was given, and which bootstraps the new cluster.
     machine: str
-    # The id of the backup that it starts from; empty: without data.
+    # The id of the backup to restore, or "" to start without data.
     backup: str = ""
     # The ids of the clusters that it replaces.
     replaces: tuple[int, ...] = ()
 
 
-class Card(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The state of one machine."""
+class MemberMetadata(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The state of one machine and its etcd member, as published by gossip."""
 
     name: str
     peer_url: str
@@ -74,15 +75,15 @@ class Card(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     reason: str = ""
     member_id: MemberId = NO_MEMBER
     cluster_id: int = 0
-    # The highest round that it ever accepted, also if the proposal is of no use any more.
+    # The highest round ever accepted, even if that proposal is obsolete.
     round: int = 0
-    accepted: Proposal | None = None
-    # Whether all founders accepted that proposal.
+    accepted: BootstrapProposal | None = None
+    # Whether all initial members have accepted that proposal.
     committed: bool = False
-    # The last order that this machine follows, and whether it still has to found that cluster.
-    order: Order | None = None
+    # The last restore order followed, and whether this machine has yet to bootstrap its cluster.
+    order: RestoreOrder | None = None
     restores: bool = False
-    # Whether etcd runs with settings that have changed since.
+    # Whether the configuration has changed since etcd was started.
     needs_restart: bool = False
     etcd_version: str = ""
     # The versions that are installed, newest first.
@@ -90,25 +91,25 @@ class Card(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     manager_version: str = ""
     # The address of the manager's HTTP API.
     api_address: str = ""
-    # The version of etcd that did not work on this machine.
+    # The etcd version whose rollout failed on this machine.
     failed_version: str = ""
-    # What the next automatic change waits for, as this machine sees it.
+    # Why the next automatic change is blocked, as seen from this machine.
     waits_for: str = ""
     # When the newest backup, and the newest verified one, were created (RFC 3339), if known here.
     last_backup: str = ""
     last_verified: str = ""
-    # Why this machine, whose member leads, cannot create or verify backups.
+    # On the leader's machine: why backups cannot be created or verified.
     backup_problem: str = ""
 
 
-def encode_card(card: Card) -> bytes:
-    """Return a card as JSON."""
-    return msgspec.json.encode(card)
+def encode_metadata(metadata: MemberMetadata) -> bytes:
+    """Encode member metadata as JSON."""
+    return msgspec.json.encode(metadata)
 
 
-def decode_card(content: bytes) -> Card | None:
-    """Read a card. None for one that has not arrived, or that this version cannot read."""
+def decode_metadata(content: bytes) -> MemberMetadata | None:
+    """Decode member metadata. Return None if it is empty or this release cannot parse it."""
     try:
-        return msgspec.json.decode(content, type=Card)
+        return msgspec.json.decode(content, type=MemberMetadata)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None

@@ -1,7 +1,7 @@
-"""When a certificate expires, without the library for certificates.
+"""Reads a certificate's expiry without importing `cryptography`.
 
-The manager reports this all the time, and `cryptography` would take 8 MB of its memory. So this
-reads the two times where X.509 has them, and nothing else:
+The manager reports expiry continuously, and that library would cost it 8 MB of memory. So this
+module walks the DER encoding just far enough to reach `notAfter`:
 
     Certificate ::= SEQUENCE { tbsCertificate SEQUENCE { [0] version, serialNumber, signature,
                                issuer, validity SEQUENCE { notBefore, notAfter }, ...
@@ -16,18 +16,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from pathlib import Path
 
-_END: Final = "-----END CERTIFICATE-----"
-_VERSION: Final = 0xA0
-_UTC_TIME: Final = 0x17
-_LONG: Final = 0x80
+_PEM_END: Final = "-----END CERTIFICATE-----"
+_VERSION_TAG: Final = 0xA0
+_UTC_TIME_TAG: Final = 0x17
+_LONG_FORM: Final = 0x80
 # UTCTime has two digits for the year: 50 to 99 are in the last century.
-_CENTURY_AT: Final = "50"
+_CENTURY_PIVOT: Final = "50"
 
 
 class _Element(NamedTuple):
-    """A value in DER: its kind, where its content begins, and where it ends."""
+    """A DER element: its tag, and the offsets at which its content starts and ends."""
 
-    kind: int
+    tag: int
     start: int
     end: int
 
@@ -35,8 +35,8 @@ class _Element(NamedTuple):
 def expiry_of(path: Path) -> datetime | None:
     """Return the expiry of the first certificate in a PEM file, None if there is none."""
     try:
-        text = path.read_text(encoding="ascii")
-        first = text[text.index("-----BEGIN CERTIFICATE-----") : text.index(_END) + len(_END)]
+        pem = path.read_text(encoding="ascii")
+        first = pem[pem.index("-----BEGIN CERTIFICATE-----") : pem.index(_PEM_END) + len(_PEM_END)]
         return _not_after(ssl.PEM_cert_to_DER_cert(first))
     except (OSError, ValueError, IndexError):
         return None
@@ -46,21 +46,21 @@ def _not_after(der: bytes) -> datetime:
     certificate = _element(der, 0)
     to_be_signed = _element(der, certificate.start)
     field = _element(der, to_be_signed.start)
-    if field.kind == _VERSION:
+    if field.tag == _VERSION_TAG:
         field = _element(der, field.end)
     for _ in ("signature", "issuer", "validity"):
         field = _element(der, field.end)
     not_after = _element(der, _element(der, field.start).end)
-    text = der[not_after.start : not_after.end].decode("ascii")
-    if not_after.kind == _UTC_TIME:
-        text = ("19" if text[:2] >= _CENTURY_AT else "20") + text
-    return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
+    timestamp = der[not_after.start : not_after.end].decode("ascii")
+    if not_after.tag == _UTC_TIME_TAG:
+        timestamp = ("19" if timestamp[:2] >= _CENTURY_PIVOT else "20") + timestamp
+    return datetime.strptime(timestamp, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
 
 
-def _element(der: bytes, at: int) -> _Element:
-    length, start = der[at + 1], at + 2
-    if length & _LONG:
-        size = length & ~_LONG
+def _element(der: bytes, offset: int) -> _Element:
+    length, start = der[offset + 1], offset + 2
+    if length & _LONG_FORM:
+        size = length & ~_LONG_FORM
         length = int.from_bytes(der[start : start + size], "big")
         start += size
-    return _Element(der[at], start, start + length)
+    return _Element(der[offset], start, start + length)

@@ -1,4 +1,4 @@
-"""The certificates of etcd, next to those of their CA, with the names that e2d uses.
+"""Creates the CA and issues etcd's certificates, all in one directory with e2d's file names.
 
     ca.crt  ca.key       the CA; the key is needed only where certificates are signed
     server.{crt,key}     the client port
@@ -40,24 +40,24 @@ if TYPE_CHECKING:
 Role = Literal["server", "peer", "client"]
 
 ROLES: Final[tuple[Role, ...]] = ("server", "peer", "client")
-AUTHORITY_LIFE: Final = timedelta(days=3650)
-LEAF_LIFE: Final = timedelta(days=365)
+CA_VALIDITY: Final = timedelta(days=3650)
+LEAF_VALIDITY: Final = timedelta(days=365)
 
 
 class CertificateFiles(NamedTuple):
-    """A certificate and its key."""
+    """The paths of a certificate and its private key."""
 
     certificate: Path
     key: Path
 
 
 def files_of(directory: Path, role: str) -> CertificateFiles:
-    """Return the files of a role."""
+    """Return the certificate and key paths of a role, such as "ca" or "server"."""
     return CertificateFiles(directory / f"{role}.crt", directory / f"{role}.key")
 
 
-def create_authority(directory: Path, now: datetime) -> CertificateFiles:
-    """Make a CA. Raises `Conflict` if there is one."""
+def create_ca(directory: Path, now: datetime) -> CertificateFiles:
+    """Generate a self-signed CA. Raises `Conflict` if the directory already has one."""
     from decube.kit.certificate_authority import Validity, make_authority  # noqa: PLC0415
     from decube.kit.errors import Conflict  # noqa: PLC0415
 
@@ -65,26 +65,26 @@ def create_authority(directory: Path, now: datetime) -> CertificateFiles:
     for path in files:
         if path.exists():
             raise Conflict(f"{path} exists already: all certificates would have to be replaced")
-    _write(files, make_authority("etcd", Validity(now, AUTHORITY_LIFE)))
+    _write(files, make_authority("etcd", Validity(now, CA_VALIDITY)))
     return files
 
 
 def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFiles:
-    """Write the CA that belongs to the first secret. Certificates of the others' are trusted too.
+    """Write the CA derived from the first cluster secret, and trust the CAs of all secrets.
 
-    Call it before etcd starts: after a change of the first secret, the keys of this machine are
-    deleted, because who knew the old secret may know them. Raises `Invalid` if that is impossible.
+    Call it before etcd starts. If the first secret has changed, this machine's private keys are
+    deleted, because whoever knew the old secret may know them. Raises `Invalid` if that fails.
     """
     from decube.kit.certificate_authority import Issued, derive_authority  # noqa: PLC0415
 
     derived = [derive_authority("DeCube cluster", secret.strip()) for secret in secrets]
-    wanted = Issued(b"".join(each.certificate for each in derived), derived[0].private_key)
+    desired = Issued(b"".join(ca.certificate for ca in derived), derived[0].private_key)
     files = files_of(directory, "ca")
-    if not files.certificate.exists() or files.certificate.read_bytes() != wanted.certificate:
-        if not files.key.exists() or files.key.read_bytes() != wanted.private_key:
-            # First: if the power fails, the next start does it again.
+    if not files.certificate.exists() or files.certificate.read_bytes() != desired.certificate:
+        if not files.key.exists() or files.key.read_bytes() != desired.private_key:
+            # Delete first, so that after a power failure the next start repeats this.
             _delete_keys(directory)
-        _write(files, wanted)
+        _write(files, desired)
     return files
 
 
@@ -105,28 +105,28 @@ def renew_certificates(
     *,
     force: bool = False,
 ) -> list[Path]:
-    """Issue the certificates that are missing, due for renewal, or lack a host. Returns them.
+    """Issue the certificates that are missing, due for renewal, or lack a host. Return their paths.
 
-    With `force`, all are issued, for these hosts alone. Otherwise the names of the present ones
-    stay. Raises `Invalid` if the CA cannot be used.
+    With `force`, all are reissued, for exactly these hosts. Otherwise the subject alternative names
+    of existing certificates are kept. Raises `Invalid` if the CA cannot be used.
     """
-    authority = _read_authority(ca)
+    issuer = _load_ca(ca)
     renewed = []
     for role in roles:
         files = files_of(ca.certificate.parent, role)
-        wanted = [] if role == "client" else list(dict.fromkeys(hosts))
+        names = [] if role == "client" else list(dict.fromkeys(hosts))
         if not force:
-            wanted += [name for name in _names_in(files.certificate) if name not in wanted]
-        if force or not _is_fit(files, authority.certificate, wanted, now):
-            key = _present_key(files.key)
-            issued = _issue(authority, role, wanted, now, key)
+            names += [name for name in _subject_alt_names(files.certificate) if name not in names]
+        if force or not _is_up_to_date(files, issuer.certificate, names, now):
+            key = _existing_key(files.key)
+            issued = _issue(issuer, role, names, now, key)
             _write(files, issued, keep_key=key is not None)
             renewed.append(files.certificate)
     return renewed
 
 
-def _present_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
-    """Return the key of a certificate, None if there is none that can be used."""
+def _existing_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
+    """Load a certificate's existing private key, None if it is missing or unusable."""
     from cryptography.hazmat.primitives.asymmetric import ec, rsa  # noqa: PLC0415
 
     from decube.kit.certificates import read_private_key  # noqa: PLC0415
@@ -139,7 +139,7 @@ def _present_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
 
 
 def _issue(
-    authority: Authority,
+    issuer: Authority,
     role: Role,
     hosts: Sequence[str],
     now: datetime,
@@ -153,11 +153,11 @@ def _issue(
     )
 
     request = LeafRequest(f"etcd-{role}", hosts, server=role != "client", client=True)
-    return issue(authority, request, Validity(now, LEAF_LIFE, WRONG_TIME_ZONE), key)
+    return issue(issuer, request, Validity(now, LEAF_VALIDITY, WRONG_TIME_ZONE), key)
 
 
-def _names_in(path: Path) -> Sequence[str]:
-    """Return the hosts of a certificate, none if it cannot be read."""
+def _subject_alt_names(path: Path) -> Sequence[str]:
+    """Return the subject alternative names of a certificate, none if it cannot be read."""
     from decube.kit.certificates import facts_of, read_certificates  # noqa: PLC0415
 
     try:
@@ -166,10 +166,10 @@ def _names_in(path: Path) -> Sequence[str]:
         return ()
 
 
-def _is_fit(
-    files: CertificateFiles, authority: x509.Certificate, hosts: Sequence[str], now: datetime
+def _is_up_to_date(
+    files: CertificateFiles, ca: x509.Certificate, hosts: Sequence[str], now: datetime
 ) -> bool:
-    """Return whether a certificate can stay."""
+    """Return whether a certificate matches its key, CA and hosts, and is not due for renewal."""
     from decube.kit.certificates import (  # noqa: PLC0415
         belong_together,
         facts_of,
@@ -185,24 +185,24 @@ def _is_fit(
     facts = facts_of(certificate)
     return (
         belong_together(certificate, key)
-        and _is_issued_by(certificate, authority)
+        and _is_issued_by(certificate, ca)
         and not facts.is_due(now)
         and set(hosts) <= set(facts.names)
     )
 
 
-def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
-    """Return whether this CA signed it. CAs that follow each other have the same name."""
+def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
+    """Verify the signature. Comparing issuer names would not do: rotated CAs have the same name."""
     from cryptography.exceptions import InvalidSignature  # noqa: PLC0415
 
     try:
-        certificate.verify_directly_issued_by(authority)
+        certificate.verify_directly_issued_by(ca)
     except (InvalidSignature, ValueError, TypeError):
         return False
     return True
 
 
-def _read_authority(ca: CertificateFiles) -> Authority:
+def _load_ca(ca: CertificateFiles) -> Authority:
     from decube.kit.certificate_authority import Authority  # noqa: PLC0415
     from decube.kit.certificates import (  # noqa: PLC0415
         belong_together,
@@ -215,10 +215,10 @@ def _read_authority(ca: CertificateFiles) -> Authority:
         key = read_private_key(read_file(ca.key))
     except ValueError as error:
         raise Invalid(f"the CA of {ca.certificate} cannot be used: {error}") from error
-    own = [certificate for certificate in certificates if belong_together(certificate, key)]
-    if not own:
+    matching = [certificate for certificate in certificates if belong_together(certificate, key)]
+    if not matching:
         raise Invalid(f"{ca.key} is not the key of {ca.certificate}")
-    return Authority(own[0], cast("CertificateIssuerPrivateKeyTypes", key))
+    return Authority(matching[0], cast("CertificateIssuerPrivateKeyTypes", key))
 
 
 def read_file(path: Path) -> bytes:
@@ -234,7 +234,7 @@ def read_file(path: Path) -> bytes:
 
 
 def _write(files: CertificateFiles, issued: Issued, *, keep_key: bool = False) -> None:
-    """Write the certificate, and before it the key if it is new. Readers see whole files."""
+    """Write a new key and then its certificate, each atomically."""
     try:
         files.key.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not keep_key:

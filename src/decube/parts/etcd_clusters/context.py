@@ -1,4 +1,4 @@
-"""What all parts of one manager share."""
+"""The state and clients that all components of one manager share."""
 
 from __future__ import annotations
 
@@ -9,33 +9,33 @@ from decube.kit.clock import SystemClock
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.disk import MemberDisk
-    from decube.parts.etcd_clusters.events import Events
-    from decube.parts.etcd_clusters.founding.memory import MemoryFile
-    from decube.parts.etcd_clusters.machines import Machines
-    from decube.parts.etcd_clusters.members.client import EtcdMembers
+    from decube.parts.etcd_clusters.events import EventHistory
+    from decube.parts.etcd_clusters.founding.memory import ManagerStateFile
+    from decube.parts.etcd_clusters.machines import GossipView
+    from decube.parts.etcd_clusters.members.client import EtcdGatewayClient
     from decube.parts.etcd_clusters.members.keys import SharedKeys
     from decube.parts.etcd_clusters.options import ManagerOptions
     from decube.parts.etcd_clusters.process.binary import EtcdBinary
-    from decube.parts.etcd_clusters.process.programs import Programs
+    from decube.parts.etcd_clusters.process.programs import EtcdBinaries
 
 _SYSTEM_CLOCK: Final = SystemClock()
 
 
 class ManagerContext(NamedTuple):
-    """The machine, its cluster, and the calls to both."""
+    """This machine's options and local state, its gossip view, and its etcd clients."""
 
     options: ManagerOptions
-    programs: Programs
+    binaries: EtcdBinaries
     disk: MemberDisk
-    memory: MemoryFile
-    machines: Machines
-    members: EtcdMembers
-    # The shared keys and the history, through this machine's member.
+    state_file: ManagerStateFile
+    machines: GossipView
+    etcd: EtcdGatewayClient
+    # The cluster's shared keys and event history, accessed through the local member.
     keys: SharedKeys
-    events: Events
+    events: EventHistory
     clock: Clock = _SYSTEM_CLOCK
 
     @property
     def binary(self) -> EtcdBinary:
-        """The program that etcd runs with. An upgrade changes it."""
-        return self.programs.present
+        """The etcd binary in use. An upgrade changes it."""
+        return self.binaries.current

@@ -1,7 +1,7 @@
-"""The data of this machine's member: whether there is any, and how it is set aside.
+"""The data directory of this machine's etcd member.
 
-Data is never deleted. What cannot be used any more is renamed, next to its old place, to
-`member.<time>.<reason>`; the user deletes it.
+Data is never deleted. Unusable data is set aside: renamed to `member.<time>.<reason>` in the same
+directory, for the user to delete.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _SYSTEM_CLOCK: Final = SystemClock()
 
 
 class MemberDisk:
-    """The directories of etcd on this machine."""
+    """The data and WAL directories of the local etcd member."""
 
     def __init__(
         self, directory: Path, wal_directory: Path | None = None, clock: Clock = _SYSTEM_CLOCK
@@ -33,20 +33,20 @@ class MemberDisk:
         self._clock = clock
 
     def prepare(self) -> None:
-        """Create the directory, or close it to other users, as etcd demands."""
+        """Create the data directory with mode 0700, which etcd requires."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.directory.chmod(0o700)
 
     @property
     def member(self) -> Path:
-        """The directory that etcd creates."""
+        """The `member` subdirectory, which etcd creates."""
         return self.directory / MEMBER
 
     @property
     def has_data(self) -> bool:
-        """Whether a member has started here: etcd creates its log last, in one step.
+        """Whether a member has started here: etcd creates its WAL last, and atomically.
 
-        Raises `StartFailure` if the directory cannot be read. An unreadable disk is not an empty
+        Raises `StartFailure` if the directory cannot be read: an unreadable disk is not an empty
         one.
         """
         wal = self._wal or self.member / "wal"
@@ -62,43 +62,45 @@ class MemberDisk:
             ) from error
 
     def set_aside(self, reason: str) -> Path | None:
-        """Rename what is there. Returns the new place, None if there was nothing."""
-        moment = f"{self._clock.now():%Y%m%dT%H%M%S%f}"
+        """Rename the member's data out of the way. Return its new path, None if there was none."""
+        timestamp = f"{self._clock.now():%Y%m%dT%H%M%S%f}"
         moved = None
-        # The log first: without it, what is left does not count as data.
+        # The WAL first: without it, the rest does not count as data.
         for path in (self._wal, self.member):
             if path is not None and path.exists():
-                moved = path.with_name(f"{path.name}.{moment}.{reason}")
+                moved = path.with_name(f"{path.name}.{timestamp}.{reason}")
                 path.rename(moved)
                 _sync(path.parent)
         return moved
 
-    def put_in_place(self, restored: Path) -> None:
-        """Make a restored `member` directory the data of this machine."""
+    def install_restored(self, restored: Path) -> None:
+        """Move a restored `member` directory into the data directory."""
         self.set_aside("before-restore")
-        log = None
+        wal_copy = None
         if self._wal is not None:
-            log = _copy(restored / MEMBER / "wal", self._wal.with_name(f"{self._wal.name}.partial"))
+            wal_copy = _copy(
+                restored / MEMBER / "wal", self._wal.with_name(f"{self._wal.name}.partial")
+            )
             shutil.rmtree(restored / MEMBER / "wal")
         (restored / MEMBER).rename(self.member)
         _sync(self.directory)
-        if self._wal is not None and log is not None:
-            # Last: a log without its database would start as an empty member.
-            log.rename(self._wal)
+        if self._wal is not None and wal_copy is not None:
+            # The WAL last: without its database it would start as an empty member.
+            wal_copy.rename(self._wal)
             _sync(self._wal.parent)
 
 
-def _copy(source: Path, to: Path) -> Path:
+def _copy(source: Path, destination: Path) -> Path:
     """Copy a directory durably, also to another file system."""
-    shutil.rmtree(to, ignore_errors=True)
-    shutil.copytree(source, to)
-    for copied in (*to.iterdir(), to):
+    shutil.rmtree(destination, ignore_errors=True)
+    shutil.copytree(source, destination)
+    for copied in (*destination.iterdir(), destination):
         _sync(copied)
-    return to
+    return destination
 
 
 def _sync(path: Path) -> None:
-    """Make the content of a file, or the renames in a directory, durable."""
+    """Fsync a file or a directory."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

@@ -1,7 +1,7 @@
-"""The history of a cluster: what managers and administrators changed, in the cluster itself.
+"""The cluster's event history: the changes made by managers and administrators.
 
-Each event is a key below `/decube/cluster/events/`, in the order of time. Without a majority an
-event is only in the log of its machine.
+Each event is a key below `/decube/cluster/events/`, ordered by time. Without quorum, an event
+appears only in its manager's log.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import structlog
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.parts.etcd_clusters.members.keys import PREFIX
-from decube.parts.etcd_clusters.types import Event
+from decube.parts.etcd_clusters.types import HistoryEvent
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -29,36 +29,38 @@ _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.cluster")
 
 
-class Events:
-    """Writes and reads the history, as one machine."""
+class EventHistory:
+    """Records and reads the cluster's event history on behalf of one machine."""
 
     def __init__(self, keys: SharedKeys, machine: str, clock: Clock = _SYSTEM_CLOCK) -> None:
         self._keys = keys
         self._machine = machine
         self._clock = clock
 
-    def with_keys(self, keys: SharedKeys) -> Events:
-        """Return the same history through another member."""
-        return Events(keys, self._machine, self._clock)
+    def with_keys(self, keys: SharedKeys) -> EventHistory:
+        """Return the same history, accessed through another member."""
+        return EventHistory(keys, self._machine, self._clock)
 
     async def record(self, action: str, details: str = "") -> None:
         """Log an event, and add it to the history if the cluster accepts writes."""
         _log.info(action, details=details)
-        at = self._clock.now().isoformat(timespec="microseconds").replace("+00:00", "Z")
-        event = Event(at=at, machine=self._machine, action=action, details=details)
+        timestamp = self._clock.now().isoformat(timespec="microseconds").replace("+00:00", "Z")
+        event = HistoryEvent(at=timestamp, machine=self._machine, action=action, details=details)
         try:
-            key = _EVENTS + f"{at}-{self._machine}".encode()
+            key = _EVENTS + f"{timestamp}-{self._machine}".encode()
             await self._keys.put(key, msgspec.json.encode(event))
         except DecubeError as error:
-            _log.warning("the history lacks this event", action=action, error=error.message)
+            _log.warning(
+                "failed to store an event in the history", action=action, error=error.message
+            )
 
-    async def read(self) -> Sequence[Event]:
+    async def read(self) -> Sequence[HistoryEvent]:
         """Return the history, oldest first."""
-        found = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
-        return [msgspec.json.decode(row.value, type=Event) for row in found.kvs]
+        response = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
+        return [msgspec.json.decode(row.value, type=HistoryEvent) for row in response.kvs]
 
     async def prune(self) -> None:
         """Delete the oldest events beyond the limit."""
-        found = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
-        if len(found.kvs) > EVENTS_MAX:
-            await self._keys.delete(_EVENTS, found.kvs[-EVENTS_MAX].key)
+        response = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
+        if len(response.kvs) > EVENTS_MAX:
+            await self._keys.delete(_EVENTS, response.kvs[-EVENTS_MAX].key)

@@ -1,7 +1,7 @@
-"""Gossip with the managers of the cluster's other members: who is alive, and a card of each.
+"""SWIM gossip between managers: tracks which machines are alive, and spreads their metadata.
 
-The protocol runs on a thread of the Rust core (`crates/gossip`). `docs/internals/gossip.md`
-describes it.
+The protocol runs on a thread of the Rust core (`crates/gossip`, where metadata is called a card).
+`docs/internals/gossip.md` describes it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class GossipOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """How a member takes part. The times are memberlist's for a LAN.
+    """The addresses, keys and timeouts of gossip. The defaults are memberlist's for a LAN.
 
     The first key encrypts, all decrypt; without keys everything is plain text. A port 0 in `listen`
     selects a free port, and a port 0 in `advertise` stands for that one.
@@ -40,27 +40,27 @@ class GossipOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GossipPeer(msgspec.Struct, frozen=True):
-    """Another member. `card` is empty until it arrives, also after a restart of the member.
+    """Another gossip member. `metadata` is empty until it arrives, also after the member restarts.
 
-    `silent_s` is the time since the last sign of life that any member reported.
+    `silent_s` is the time since any member last heard from it.
     """
 
     address: str
     state: Literal["alive", "suspect", "dead", "left"]
-    card: bytes
+    metadata: bytes
     silent_s: float
 
 
 class GossipStatistics(msgspec.Struct, frozen=True, kw_only=True):
-    """Frames since the start; the refused ones by reason."""
+    """Gossip frame counters since the start. Rejected frames are counted by reason."""
 
     frames_sent: int
     frames_received: int
-    frames_refused: Mapping[str, int]
+    frames_rejected: Mapping[str, int]
 
 
 class Gossip:
-    """This member. Only the event loop that opened it may use it."""
+    """This machine's gossip endpoint. Only the event loop that opened it may use it."""
 
     def __init__(self, native: _native.Gossip) -> None:
         self._native = native
@@ -68,24 +68,24 @@ class Gossip:
         self._changed = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._descriptor: int | None = native.fileno()
-        self._loop.add_reader(self._descriptor, self._notice)
+        self._loop.add_reader(self._descriptor, self._on_readable)
 
     @classmethod
-    async def open(cls, options: GossipOptions, card: bytes) -> Self:
-        """Open the UDP and TCP port, and take part with this card.
+    async def open(cls, options: GossipOptions, metadata: bytes) -> Self:
+        """Bind the UDP and TCP ports, and start gossiping with this metadata.
 
         Raises `Unavailable` (`reason` `address_in_use`), `Denied`, `Invalid` and `TooLarge`.
         """
-        return cls(await asyncio.to_thread(_call, _native.Gossip.open, options, card))
+        return cls(await asyncio.to_thread(_call, _native.Gossip.open, options, metadata))
 
-    def publish(self, card: bytes) -> None:
-        """Replace this member's card. Raises `TooLarge` above 64 KiB."""
-        _call(self._native.publish, card)
+    def publish(self, metadata: bytes) -> None:
+        """Replace this member's metadata. Raises `TooLarge` above 64 KiB."""
+        _call(self._native.publish, metadata)
 
     def join(self, addresses: Sequence[str]) -> None:
-        """Connect to these addresses until their members are known. Replaces earlier ones.
+        """Set the seed addresses, which are contacted until their members are known.
 
-        Call it regularly with the addresses that discovery found.
+        Call it regularly with the addresses from discovery.
         """
         _call(self._native.join, list(addresses))
 
@@ -94,7 +94,7 @@ class Gossip:
         return tuple(GossipPeer(*peer) for peer in _call(self._native.peers))
 
     async def wait_for_change(self, within_s: float) -> None:
-        """Wait until a member, its state or its card changed since the last call."""
+        """Wait until a member's state or metadata has changed since the last call."""
         try:
             async with asyncio.timeout(within_s):
                 await self._changed.wait()
@@ -108,23 +108,25 @@ class Gossip:
 
     def statistics(self) -> GossipStatistics:
         """Return the counters since the start."""
-        sent, received, refused = _call(self._native.statistics)
-        return GossipStatistics(frames_sent=sent, frames_received=received, frames_refused=refused)
+        sent, received, rejected = _call(self._native.statistics)
+        return GossipStatistics(
+            frames_sent=sent, frames_received=received, frames_rejected=rejected
+        )
 
     async def close(self) -> None:
-        """Leave the cluster and close the ports. Takes a second at most. Closing twice is fine."""
+        """Leave the gossip cluster and close the ports, within a second. Idempotent."""
         if self._descriptor is not None:
             self._loop.remove_reader(self._descriptor)
             self._descriptor = None
         await asyncio.to_thread(self._native.close)
 
-    def _notice(self) -> None:
+    def _on_readable(self) -> None:
         self._native.hush()
         self._changed.set()
 
 
-def _call(call: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> T:
+def _call(call: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
     try:
-        return call(*arguments, **named)
+        return call(*arguments, **keywords)
     except _native.StoreError as error:
         raise translate(error) from None

@@ -1,4 +1,4 @@
-"""The keys that encrypt gossip, from secrets of any length.
+"""Derives the gossip encryption keys from secrets, and reloads them when their files change.
 
 Every machine derives the same key from the same secret. There is no default key: without a secret,
 gossip is plain text, and the manager warns.
@@ -23,8 +23,8 @@ _PURPOSE: Final = b"decube gossip v1"
 _PEM_BODY: Final = re.compile(r"-----BEGIN [A-Z ]+-----(.*?)-----END [A-Z ]+-----", re.DOTALL)
 
 
-def key_of(secret: str) -> bytes:
-    """Return the 32 bytes for a secret. Raises `Invalid` for one that can be guessed."""
+def derive_gossip_key(secret: str) -> bytes:
+    """Derive a 32-byte gossip key from a secret. Raises `Invalid` if the secret is too short."""
     if len(secret.strip()) < SECRET_LENGTH_MIN:
         raise Invalid(
             f"a secret of gossip needs {SECRET_LENGTH_MIN} characters or more",
@@ -34,46 +34,46 @@ def key_of(secret: str) -> bytes:
     return _derive(secret.strip().encode())
 
 
-def keys_in(path: Path) -> Sequence[bytes]:
-    """Return the keys for the secrets in a file, one a line. Raises `Invalid`."""
+def _keys_from_file(path: Path) -> Sequence[bytes]:
+    """Derive gossip keys from a file with one secret per line. Raises `Invalid`."""
     lines = _read(path).splitlines()
-    found = [key_of(line) for line in lines if line.strip() and not line.startswith("#")]
-    if not found:
+    keys = [derive_gossip_key(line) for line in lines if line.strip() and not line.startswith("#")]
+    if not keys:
         raise Invalid(f"there is no secret in {path}", field="gossip.keyFile")
-    return found
+    return keys
 
 
-def keys_of_authority(path: Path) -> Sequence[bytes]:
-    """Return the keys for the private keys of a CA, which e2d has on all machines.
+def _keys_from_ca_key(path: Path) -> Sequence[bytes]:
+    """Derive gossip keys from the CA's private key, which e2d has on all machines.
 
-    While the CA is replaced, the file has two.
+    During a CA rotation, the file holds two private keys.
     """
     try:
-        found = [binascii.a2b_base64(body) for body in _PEM_BODY.findall(_read(path))]
+        private_keys = [binascii.a2b_base64(body) for body in _PEM_BODY.findall(_read(path))]
     except binascii.Error:
-        found = []
-    if not found or not all(found):
+        private_keys = []
+    if not private_keys or not all(private_keys):
         raise Invalid(f"{path} is not a private key in PEM", field="caKey")
-    return [_derive(content) for content in found]
+    return [_derive(content) for content in private_keys]
 
 
-class KeySource:
-    """Where the keys of gossip come from: secrets, a file of secrets, or else the CA's key."""
+class GossipKeySource:
+    """The source of the gossip keys: secrets, a file of secrets, or else the CA's private key."""
 
     def __init__(
-        self, secrets: Sequence[str], key_file: Path | None, authority: Path | None
+        self, secrets: Sequence[str], key_file: Path | None, ca_key_file: Path | None
     ) -> None:
         self._secrets = secrets
         self._key_file = key_file
-        self._authority = None if secrets or key_file else authority
+        self._ca_key_file = None if secrets or key_file else ca_key_file
 
     def read(self) -> tuple[bytes, ...]:
-        """Return the keys as the files are now. Raises `Invalid`."""
-        keys = [key_of(secret) for secret in self._secrets]
+        """Derive the keys from the current content of the files. Raises `Invalid`."""
+        keys = [derive_gossip_key(secret) for secret in self._secrets]
         if self._key_file is not None:
-            keys += keys_in(self._key_file)
-        if self._authority is not None:
-            keys += keys_of_authority(self._authority)
+            keys += _keys_from_file(self._key_file)
+        if self._ca_key_file is not None:
+            keys += _keys_from_ca_key(self._ca_key_file)
         return tuple(keys)
 
 

@@ -1,7 +1,7 @@
-"""The etcd clusters that a server of DeCube shows: its own, and those of the named managers.
+"""Collects the status of etcd clusters for a DeCube server: its own, and the configured ones.
 
-Managers are asked at most once a second, however many pages show the answer. Several of one cluster
-count once, also while some of them do not answer.
+Managers are queried at most once a second, however many clients ask. Managers of the same cluster
+yield one entry, even while some of them are unreachable.
 """
 
 from __future__ import annotations
@@ -22,79 +22,81 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
 
-ANSWER_S_MAX: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 FRESH_S: Final = 1.0
-_LOOK_S: Final = 2.0
+_POLL_S: Final = 2.0
 _BYTES_MAX: Final = 1 << 20
 
 
 class StatusSource(Protocol):
-    """The service of a manager in this process."""
+    """A manager in this process that can report its cluster's status."""
 
     async def status(self) -> ClusterStatus:
-        """Describe its cluster."""
+        """Return the status of the manager's cluster."""
         ...
 
 
-class KnownClusters:
-    """Asks the managers. `own` is that of this server, `managers` are addresses of others."""
+class ClusterStatusCache:
+    """Caches the cluster statuses of this server's `own` manager and of remote `managers`."""
 
     def __init__(self, own: StatusSource | None, managers: Sequence[str], clock: Clock) -> None:
         self._own = own
         self._managers = managers
         self._clock = clock
-        self._ids: dict[str, str] = {}
-        self._asking = asyncio.Lock()
-        self._found: list[KnownCluster] = []
-        self._asked_s = -FRESH_S
+        self._cluster_ids: dict[str, str] = {}
+        self._lock = asyncio.Lock()
+        self._clusters: list[KnownCluster] = []
+        self._fetched_s = -FRESH_S
 
-    async def look(self) -> list[KnownCluster]:
-        """Return the clusters, this server's first."""
+    async def statuses(self) -> list[KnownCluster]:
+        """Return the status of each cluster, this server's first."""
         if self._own is None and not self._managers:
             return []
-        async with self._asking:
-            if self._clock.monotonic_s() - self._asked_s >= FRESH_S:
-                self._found = await self._ask()
-                self._asked_s = self._clock.monotonic_s()
-            return self._found
+        async with self._lock:
+            if self._clock.monotonic_s() - self._fetched_s >= FRESH_S:
+                self._clusters = await self._fetch_all()
+                self._fetched_s = self._clock.monotonic_s()
+            return self._clusters
 
     async def changes(self) -> AsyncGenerator[None]:
-        """Yield whenever the answer changed, until it is closed. Ends without any cluster."""
-        before: list[KnownCluster] | None = None
+        """Yield whenever a cluster's status changes. Ends at once if no cluster is configured."""
+        previous: list[KnownCluster] | None = None
         while self._own is not None or self._managers:
-            found = await self.look()
-            if found != before:
-                before = found
+            clusters = await self.statuses()
+            if clusters != previous:
+                previous = clusters
                 yield
-            await self._clock.sleep(_LOOK_S)
+            await self._clock.sleep(_POLL_S)
 
-    async def _ask(self) -> list[KnownCluster]:
-        answers = await asyncio.gather(*(self._ask_manager(one) for one in self._managers))
+    async def _fetch_all(self) -> list[KnownCluster]:
+        results = await asyncio.gather(*(self._fetch_remote(address) for address in self._managers))
         if self._own is not None:
-            answers.insert(0, await self._ask_own(self._own))
-        for answer in answers:
-            if answer.status is not None and answer.status.cluster_id:
-                known = (one.api_address for one in answer.status.machines if one.api_address)
-                names = (answer.manager, *known)
-                self._ids |= dict.fromkeys(names, answer.status.cluster_id)
-        # The first answer about each cluster counts, or the first failure without any.
-        found: dict[str, KnownCluster] = {}
-        for answer in answers:
-            cluster = self._ids.get(answer.manager, answer.manager)
-            if cluster not in found or (found[cluster].status is None and answer.status):
-                found[cluster] = answer
-        return list(found.values())
+            results.insert(0, await self._fetch_own(self._own))
+        for result in results:
+            if result.status is not None and result.status.cluster_id:
+                addresses = (
+                    machine.api_address for machine in result.status.machines if machine.api_address
+                )
+                names = (result.manager, *addresses)
+                self._cluster_ids |= dict.fromkeys(names, result.status.cluster_id)
+        # Keep the first status of each cluster, or without any its first failure.
+        clusters: dict[str, KnownCluster] = {}
+        for result in results:
+            cluster = self._cluster_ids.get(result.manager, result.manager)
+            if cluster not in clusters or (clusters[cluster].status is None and result.status):
+                clusters[cluster] = result
+        return list(clusters.values())
 
-    async def _ask_own(self, own: StatusSource) -> KnownCluster:
+    async def _fetch_own(self, own: StatusSource) -> KnownCluster:
         try:
             return KnownCluster(status=await own.status())
         except DecubeError as error:
             return KnownCluster(problem=error.message)
 
-    async def _ask_manager(self, address: str) -> KnownCluster:
+    async def _fetch_remote(self, address: str) -> KnownCluster:
         try:
-            async with asyncio.timeout(2 * ANSWER_S_MAX):
-                status = await in_network_thread(lambda: _read(address))
+            async with asyncio.timeout(2 * _TIMEOUT_S):
+                status = await in_network_thread(lambda: _get_status(address))
         except TimeoutError:
             return KnownCluster(manager=address, problem="its manager answers too slowly")
         except DecubeError as error:
@@ -102,13 +104,13 @@ class KnownClusters:
         return KnownCluster(manager=address, status=status)
 
 
-def _read(address: str) -> ClusterStatus:
-    """Ask a manager at its `apiAddr`, which has no TLS. Raises `Unavailable`."""
+def _get_status(address: str) -> ClusterStatus:
+    """Fetch the cluster status from a manager's `apiAddr`, without TLS. Raises `Unavailable`."""
     try:
-        with open_url(f"http://{address}/cluster", timeout_s=ANSWER_S_MAX) as response:
+        with open_url(f"http://{address}/cluster", timeout_s=_TIMEOUT_S) as response:
             if not is_success(response.status):
                 raise Unavailable(f"its manager does not answer: {response.reason}")
             return msgspec.json.decode(response.read(_BYTES_MAX), type=ClusterStatus)
     except (OSError, ValueError) as error:
-        text = system_reason(error) if isinstance(error, OSError) else str(error)
-        raise Unavailable(f"its manager does not answer: {text}") from error
+        reason = system_reason(error) if isinstance(error, OSError) else str(error)
+        raise Unavailable(f"its manager does not answer: {reason}") from error

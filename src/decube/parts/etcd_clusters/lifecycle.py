@@ -1,8 +1,8 @@
-"""The life of this machine's member: etcd is started, observed, and started again.
+"""Supervises the local etcd member: starts it, publishes its state, and restarts it.
 
 Valid local data always wins. Before etcd starts on it, the cluster is asked whether this machine is
-still a member, because etcd ends with exit code 0 when it was removed. Data of a removed member is
-set aside, and the machine joins again.
+still a member, because a removed etcd exits with code 0. The data of a removed member is set aside,
+and the machine joins again.
 """
 
 from __future__ import annotations
@@ -18,72 +18,72 @@ from decube.parts.etcd_clusters.members.messages import NO_MEMBER
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.process.etcd_process import LOG_FILE, STOP_S_MAX, EtcdProcess
 from decube.parts.etcd_clusters.process.flags import command_line, settings_of
-from decube.parts.etcd_clusters.process.log_forwarding import LogForwarding
-from decube.parts.etcd_clusters.process.options import trusted_authorities
-from decube.parts.etcd_clusters.upkeep.damage import DamageCheck
+from decube.parts.etcd_clusters.process.log_forwarding import LogForwarder
+from decube.parts.etcd_clusters.process.options import trusted_ca_hash
+from decube.parts.etcd_clusters.upkeep.damage import CorruptionDetector
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.founding.entering import Entering
-    from decube.parts.etcd_clusters.founding.orders import Orders
+    from decube.parts.etcd_clusters.founding.entering import Bootstrapper
+    from decube.parts.etcd_clusters.founding.orders import RestoreOrders
     from decube.parts.etcd_clusters.membership import Membership
 
-_RESTARTS: Final = BackoffPolicy(initial_s=0.2, max_s=10.0)
-_STARTING_S: Final = 0.1
-_RUNNING_S: Final = 1.0
+_RESTART_BACKOFF: Final = BackoffPolicy(initial_s=0.2, max_s=10.0)
+_STARTING_POLL_S: Final = 0.1
+_RUNNING_POLL_S: Final = 1.0
 # Without a leader, etcd waits for its last requests until they time out.
-_LONE_STOP_S: Final = 1.0
-# It opens its port early, and answers when it has found the others.
-_SILENT: Final = "etcd reads its data, or waits for a majority of its members"
+_LEADERLESS_STOP_S: Final = 1.0
+# etcd opens its port early, but responds only once it has quorum.
+_NO_RESPONSE_REASON: Final = "etcd reads its data, or waits for a majority of its members"
 _log = structlog.get_logger("decube.cluster")
 
 
 class _Restart:
-    """A restart on purpose. With a reason to set the data aside, the machine then joins again."""
+    """A requested restart. If `set_aside` gives a reason, the machine rejoins without its data."""
 
     def __init__(self, set_aside: str = "") -> None:
         self.set_aside = set_aside
         self.done = asyncio.Event()
 
 
-class Lifecycle:
-    """Runs until it is cancelled. `running` is set while etcd answers."""
+class MemberLifecycle:
+    """Supervises the local etcd process. The event `running` is set while etcd responds."""
 
     def __init__(
         self,
         context: ManagerContext,
         membership: Membership,
-        entering: Entering,
-        orders: Orders,
+        bootstrapper: Bootstrapper,
+        orders: RestoreOrders,
     ) -> None:
         self._options = context.options
-        self._programs = context.programs
+        self._binaries = context.binaries
         self._disk = context.disk
-        self._memory = context.memory
+        self._state_file = context.state_file
         self._machines = context.machines
-        self._members = context.members
+        self._etcd = context.etcd
         self._clock = context.clock
         self._membership = membership
-        self._entering = entering
+        self._bootstrapper = bootstrapper
         self._orders = orders
         self._events = context.events
-        self._logs = LogForwarding(context.options.directory / LOG_FILE)
+        self._logs = LogForwarder(context.options.directory / LOG_FILE)
         self._process: EtcdProcess | None = None
         self._restart: _Restart | None = None
-        self._damage = DamageCheck(context)
+        self._corruption = CorruptionDetector(context)
         # Whether this member knows a leader.
         self._has_leader = False
-        # Whether this process has answered.
-        self._answered = False
-        # Whether the member was added as a learner, and has no vote yet as far as is known.
+        # Whether the current etcd process has ever responded.
+        self._has_responded = False
+        # Whether the member was added as a learner, and is not yet known to be promoted.
         self._is_joining = False
         self.running = asyncio.Event()
-        # How often etcd ended by itself.
+        # The number of unexpected etcd exits.
         self.failures = 0
 
     async def run(self) -> None:
-        """Keep a member running."""
-        backoff = Backoff(_RESTARTS, clock=self._clock)
+        """Keep the etcd member running until cancelled."""
+        backoff = Backoff(_RESTART_BACKOFF, clock=self._clock)
         process = EtcdProcess.adopt(self._options.directory)
         if process is not None and self._has_other_address(process):
             _log.warning("starts etcd again, because its address has changed", pid=process.pid)
@@ -94,68 +94,72 @@ class Lifecycle:
                 process = await self._start()
             else:
                 _log.info("adopts the running etcd", pid=process.pid, version=process.version)
-            self._began(process)
-            began_s = self._clock.monotonic_s()
+            self._on_started(process)
+            started_s = self._clock.monotonic_s()
             try:
                 await self._supervise(process)
             except asyncio.CancelledError:
                 if not self._options.keep_running:
-                    await process.stop(within_s=STOP_S_MAX if self._has_leader else _LONE_STOP_S)
+                    await process.stop(
+                        within_s=STOP_S_MAX if self._has_leader else _LEADERLESS_STOP_S
+                    )
                     self._logs.forward(stopping=True)
                 raise
             self._logs.forward(stopping=self._restart is not None)
-            ending = process.ending
+            exit_description = process.exit_description
             self._process = process = None
-            if self._ended_on_purpose():
+            if self._handle_requested_exit():
                 continue
             self.failures += 1
-            self._damage.note_end(self._logs.troubles, answered=self._answered)
-            cause = self._logs.troubles[-1] if self._logs.troubles else ""
-            _log.warning("etcd ended", how=ending, **({"cause": cause} if cause else {}))
-            reason = self._damage.waits_for or cause or ending
+            self._corruption.record_exit(
+                self._logs.recent_errors, has_responded=self._has_responded
+            )
+            cause = self._logs.recent_errors[-1] if self._logs.recent_errors else ""
+            _log.warning("etcd ended", how=exit_description, **({"cause": cause} if cause else {}))
+            reason = self._corruption.waits_for or cause or exit_description
             self._machines.update(phase="stopped", reason=reason)
-            if self._clock.monotonic_s() - began_s > _RESTARTS.max_s:
+            if self._clock.monotonic_s() - started_s > _RESTART_BACKOFF.max_s:
                 backoff.reset()
             await backoff.pause()
 
     @property
     def process(self) -> EtcdProcess | None:
-        """The etcd that runs."""
+        """The running etcd process, if there is one."""
         return self._process
 
     @property
     def is_outdated(self) -> bool:
-        """Whether etcd runs with settings that have changed since its start."""
+        """Whether etcd's flags or trusted CAs have changed since it was started."""
         process = self._process
         if process is None:
             return False
         member = self._options.member
-        wanted = command_line(member, None, Version.parse(process.version))
-        return settings_of(wanted) != settings_of(
+        desired = command_line(member, None, Version.parse(process.version))
+        return settings_of(desired) != settings_of(
             process.arguments
-        ) or process.trusted != trusted_authorities(member)
+        ) or process.trusted != trusted_ca_hash(member)
 
     def _has_other_address(self, process: EtcdProcess) -> bool:
-        """Return whether an adopted etcd cannot be reached at the address of the settings."""
-        wanted = command_line(self._options.member, None, Version.parse(process.version))
-        addresses = {argument for argument in wanted if argument.startswith("--listen-client")}
+        """Return whether an adopted etcd listens on other client URLs than the configured ones."""
+        desired = command_line(self._options.member, None, Version.parse(process.version))
+        addresses = {argument for argument in desired if argument.startswith("--listen-client")}
         return not addresses <= set(process.arguments)
 
     async def restart(self) -> None:
-        """Start etcd again, with the program and the settings that it should have now.
+        """Restart etcd with the currently selected binary and configuration.
 
-        Returns when it has started; `running` is set when it answers.
+        Returns when the process has started. `running` is set when it responds.
         """
-        await self._end(_Restart())
+        await self._request_restart(_Restart())
 
     async def rejoin(self, reason: str) -> None:
-        """Set this member's data aside, and let the machine join its cluster again.
+        """Set the member's data aside, so that the machine rejoins its cluster as a new member.
 
-        `reason` is one word, for the name of the directory. Returns when the data is set aside.
+        `reason` is one word, for the directory name. Returns when the data has been set aside.
         """
-        await self._end(_Restart(reason))
+        await self._request_restart(_Restart(reason))
 
-    async def _end(self, restart: _Restart) -> None:
+    async def _request_restart(self, restart: _Restart) -> None:
         if self._restart is not None or (self._process is None and restart.set_aside):
             raise Conflict("etcd is starting on this machine: try again")
         self._restart = restart
@@ -163,93 +167,95 @@ class Lifecycle:
             await self._process.stop()
         await restart.done.wait()
 
-    def _began(self, process: EtcdProcess) -> None:
+    def _on_started(self, process: EtcdProcess) -> None:
         self._process = process
-        self._answered = False
+        self._has_responded = False
         if self._restart is not None:
             self._restart.done.set()
             self._restart = None
 
-    def _ended_on_purpose(self) -> bool:
-        """Return whether etcd ended for a restart. Its data is set aside if that is wanted."""
+    def _handle_requested_exit(self) -> bool:
+        """Return whether etcd exited for a requested restart, and set its data aside if asked."""
         if self._restart is not None and self._restart.set_aside:
-            self._leave(self._restart.set_aside)
+            self._set_data_aside(self._restart.set_aside)
             self._restart.done.set()
         return self._restart is not None
 
-    def _leave(self, reason: str) -> None:
+    def _set_data_aside(self, reason: str) -> None:
         """Set the data aside, so that the machine joins as a new member."""
         moved = self._disk.set_aside(reason)
         _log.warning("the data of this member was set aside", reason=reason, path=str(moved))
-        self._memory.change(member_id=NO_MEMBER, cluster_id=0)
+        self._state_file.update(member_id=NO_MEMBER, cluster_id=0)
 
     async def _start(self) -> EtcdProcess:
-        founding = None
-        self._entering.remember_data()
-        if self._disk.has_data and self._orders.must_leave():
-            self._leave("replaced")
-            self._orders.left()
+        initial_cluster = None
+        self._bootstrapper.remember_data()
+        if self._disk.has_data and self._orders.must_set_data_aside():
+            self._set_data_aside("replaced")
+            self._orders.mark_data_set_aside()
         if self._disk.has_data and await self._membership.was_removed():
-            self._leave("removed")
-        if self._disk.has_data and await self._damage.is_hopeless():
-            self._leave("damaged")
+            self._set_data_aside("removed")
+        if self._disk.has_data and await self._corruption.should_replace_data():
+            self._set_data_aside("damaged")
         if not self._disk.has_data:
-            founding = await self._entering.find_cluster()
-        self._is_joining = founding is not None and founding.state == "existing"
-        await self._programs.look()
+            initial_cluster = await self._bootstrapper.find_cluster()
+        self._is_joining = initial_cluster is not None and initial_cluster.state == "existing"
+        await self._binaries.rescan()
         self._machines.update(
             phase="starting",
             has_data=True,
-            reason=self._damage.waits_for,
-            installed=self._programs.versions,
+            reason=self._corruption.waits_for,
+            installed=self._binaries.versions,
         )
-        program = self._programs.present
-        arguments = command_line(self._options.member, founding, program.version)
-        _log.info("starts etcd", version=str(program.version), path=str(program.path))
-        self._logs.troubles.clear()
-        trusted = trusted_authorities(self._options.member)
-        return EtcdProcess.start(program, arguments, self._options.directory, trusted)
+        binary = self._binaries.current
+        arguments = command_line(self._options.member, initial_cluster, binary.version)
+        _log.info("starts etcd", version=str(binary.version), path=str(binary.path))
+        self._logs.recent_errors.clear()
+        trusted = trusted_ca_hash(self._options.member)
+        return EtcdProcess.start(binary, arguments, self._options.directory, trusted)
 
     async def _supervise(self, process: EtcdProcess) -> None:
-        """Observe etcd until it ends."""
-        ended = asyncio.create_task(process.wait(), name="etcd")
+        """Poll etcd and forward its log until it exits."""
+        exited = asyncio.create_task(process.wait(), name="etcd")
         try:
-            while not ended.done():
-                is_running = await self._observe()
+            while not exited.done():
+                is_running = await self._poll_status()
                 self._logs.forward()
-                if self._restart is None and self._orders.must_leave():
+                if self._restart is None and self._orders.must_set_data_aside():
                     # The next start sets the data aside.
                     self._restart = _Restart()
                     await process.stop()
-                await asyncio.wait({ended}, timeout=_RUNNING_S if is_running else _STARTING_S)
+                await asyncio.wait(
+                    {exited}, timeout=_RUNNING_POLL_S if is_running else _STARTING_POLL_S
+                )
         finally:
-            ended.cancel()
+            exited.cancel()
             self.running.clear()
 
-    async def _observe(self) -> bool:
-        """Ask etcd for its state and publish it. Returns whether it answered."""
-        self._entering.remember_data()
+    async def _poll_status(self) -> bool:
+        """Fetch etcd's status and publish it. Return whether the member serves clients."""
+        self._bootstrapper.remember_data()
         try:
-            status = await self._members.status(self._options.local_url)
+            status = await self._etcd.status(self._options.local_url)
         except DecubeError as error:
             self._has_leader = False
             if "timed out" in error.message:
-                self._machines.update(phase="starting", reason=_SILENT)
+                self._machines.update(phase="starting", reason=_NO_RESPONSE_REASON)
             elif self.running.is_set():
                 self._machines.update(phase="starting", reason=error.message)
             self.running.clear()
             if self._is_joining:
-                # A new member often answers only after 7 s: it publishes its name while its
-                # connections are renewed. It can vote before that.
+                # A new member often responds only after 7 s, because it publishes its name while
+                # its connections are being re-established. It can vote before that.
                 self._is_joining = not await self._membership.promote()
             return False
-        # Before clients write: etcd may have created its data since the question.
-        self._entering.remember_data()
-        self._answered = True
+        # Record it before clients write: etcd may have created its data during the request.
+        self._bootstrapper.remember_data()
+        self._has_responded = True
         self._has_leader = bool(status.leader)
         self._is_joining = False
         header = status.header
-        self._memory.change(
+        self._state_file.update(
             member_id=header.member_id, cluster_id=header.cluster_id, joining=NO_MEMBER
         )
         self._machines.update(
@@ -261,11 +267,11 @@ class Lifecycle:
             etcd_version=status.version,
         )
         if status.is_learner:
-            # It accepts no requests of clients yet.
+            # A learner serves no client requests.
             await self._membership.promote()
             return False
         self._orders.learn()
-        self._entering.remember_others()
+        self._bootstrapper.remember_others()
         if status.leader and not self.running.is_set():
             _log.info("etcd runs", member=f"{header.member_id:x}")
             self.running.set()

@@ -1,4 +1,4 @@
-"""The machines of a cluster, as gossip shows them, and the card of this one."""
+"""The gossip view of the cluster: this machine's member metadata, and its peers' metadata."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
-from decube.parts.etcd_clusters.card import Card, decode_card, encode_card
+from decube.parts.etcd_clusters.card import MemberMetadata, decode_metadata, encode_metadata
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -20,33 +20,33 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.gossip import Gossip
 
 _SYSTEM_CLOCK: Final = SystemClock()
-# A new machine must find the others soon. Later they find each other by gossip, and new machines
-# find them.
-_SEARCHES: Final = BackoffPolicy(initial_s=0.5, max_s=15.0)
-_RUNNING_S: Final = 300.0
+# A new machine must find the others quickly. A running one learns of new machines by gossip, so it
+# runs discovery rarely.
+_DISCOVERY_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=15.0)
+_RUNNING_DISCOVERY_INTERVAL_S: Final = 300.0
 _log = structlog.get_logger("decube.cluster")
 
 
 class Machine(msgspec.Struct, frozen=True):
-    """Another machine. `silent_s` is the time since its last sign of life."""
+    """Another machine as seen by gossip. `silent_s` is the time since it was last heard from."""
 
     address: str
     state: str
     silent_s: float
-    card: Card | None
+    metadata: MemberMetadata | None
 
 
-class Machines:
-    """The card of this machine, and those of the others.
+class GossipView:
+    """Publishes this machine's member metadata, and reads the metadata of the other machines.
 
-    `are_trusted` says whether only machines with the key of the gossip can write cards. The others
-    reach this one at `address`.
+    `are_trusted` is true if gossip is encrypted, so that metadata cannot be forged. `address` is
+    this machine's advertised gossip address.
     """
 
     def __init__(
         self,
         gossip: Gossip,
-        card: Card,
+        metadata: MemberMetadata,
         *,
         address: str = "",
         are_trusted: bool = False,
@@ -54,86 +54,88 @@ class Machines:
     ) -> None:
         self._gossip = gossip
         self._clock = clock
-        self.card = card
+        self.metadata = metadata
         self.are_trusted = are_trusted
         self._address = address
-        # What discovery found last; None before its first answer.
-        self._listed: Sequence[str] | None = None
+        # The addresses from the last discovery, None before the first.
+        self._discovered: Sequence[str] | None = None
 
     def update(self, **fields: object) -> None:
-        """Change the card of this machine, and publish it if it differs."""
-        changed = msgspec.structs.replace(self.card, **fields)
-        if changed != self.card:
-            self.card = changed
-            self._gossip.publish(encode_card(changed))
+        """Update fields of this machine's metadata, and publish it if it changed."""
+        changed = msgspec.structs.replace(self.metadata, **fields)
+        if changed != self.metadata:
+            self.metadata = changed
+            self._gossip.publish(encode_metadata(changed))
 
     def others(self) -> tuple[Machine, ...]:
         """Return all other machines, also dead ones."""
         return tuple(
-            Machine(peer.address, peer.state, peer.silent_s, decode_card(peer.card))
+            Machine(peer.address, peer.state, peer.silent_s, decode_metadata(peer.metadata))
             for peer in self._gossip.peers()
         )
 
-    def alive(self) -> list[Card]:
-        """Return the cards of the other machines that are alive."""
+    def alive(self) -> list[MemberMetadata]:
+        """Return the metadata of the other machines that are alive."""
         return [
-            machine.card
+            machine.metadata
             for machine in self.others()
-            if machine.card is not None and machine.state == "alive"
+            if machine.metadata is not None and machine.state == "alive"
         ]
 
     def missing(self) -> int | None:
-        """Return how many machines that discovery lists are away, at least.
+        """Return a lower bound for the number of discovered machines that gossip cannot reach.
 
-        None before discovery has answered. A machine can be listed by another address than the one
-        it advertises: this one, and each that is not listed, may explain a silent address.
+        Returns None before the first discovery. A machine can be discovered under another address
+        than it advertises, so each live machine that was not discovered may explain one silent
+        address.
         """
-        if self._listed is None:
+        if self._discovered is None:
             return None
-        present = {one.address for one in self.others() if one.state == "alive"} | {self._address}
-        listed = set(self._listed)
-        return max(0, len(listed - present) - len(present - listed))
+        present = {machine.address for machine in self.others() if machine.state == "alive"} | {
+            self._address
+        }
+        discovered = set(self._discovered)
+        return max(0, len(discovered - present) - len(present - discovered))
 
-    def wanted_size(self, decided: int) -> int:
-        """Return how many members the cluster should have, at most.
+    def desired_size(self, override: int) -> int:
+        """Return the desired number of members. A non-zero `override` from the shared settings wins.
 
-        While the files of the machines change one after the other, the largest size counts, so that
-        no member is removed that others have just added. Machines that are away count too: their
-        silence removes no member. `decided` is from the shared settings.
+        Otherwise the largest size in any machine's configuration counts, so that during a rolling
+        change no member is removed that others have just added. Unreachable machines count too.
         """
-        known = [machine.card for machine in self.others() if machine.card is not None]
-        return decided or max(card.size for card in (self.card, *known))
+        others = [machine.metadata for machine in self.others() if machine.metadata is not None]
+        return override or max(peer.size for peer in (self.metadata, *others))
 
     def running_urls(self, cluster_id: int = 0) -> list[str]:
-        """Return the client URLs of other machines whose etcd answers, of one cluster or any."""
+        """Return the client URLs of the other running members, of one cluster or of any."""
         return sorted(
-            card.client_url
-            for card in self.alive()
-            if card.phase == "running" and cluster_id in (0, card.cluster_id)
+            peer.client_url
+            for peer in self.alive()
+            if peer.phase == "running" and cluster_id in (0, peer.cluster_id)
         )
 
     async def wait_for_change(self, within_s: float) -> None:
-        """Wait until another machine or its card changes."""
+        """Wait until the state or metadata of another machine changes."""
         await self._gossip.wait_for_change(within_s)
 
-    async def search(self, discovery: Discovery) -> None:
-        """Tell gossip about the machines that discovery finds, until cancelled."""
-        backoff = Backoff(_SEARCHES, clock=self._clock)
-        known: Sequence[str] = ()
+    async def run_discovery(self, discovery: Discovery) -> None:
+        """Run discovery periodically, and pass its addresses to gossip as seeds."""
+        backoff = Backoff(_DISCOVERY_BACKOFF, clock=self._clock)
+        previous: Sequence[str] = ()
         while True:
             try:
-                found = await discovery.find()
+                addresses = await discovery.find()
             except DecubeError as error:
-                _log.warning("cannot look for other machines", error=error.message)
-                self._listed = self._listed or ()
+                _log.warning("discovery failed", error=error.message)
+                self._discovered = self._discovered or ()
             else:
-                if found != known:
-                    _log.info("found machines", addresses=", ".join(found))
-                    known = found
+                if addresses != previous:
+                    _log.info("found machines", addresses=", ".join(addresses))
+                    previous = addresses
                     backoff.reset()
-                self._listed = found
-                self._gossip.join(found)
-            if self.card.phase == "running":
-                await self._clock.sleep(_RUNNING_S)
+                self._discovered = addresses
+                self._gossip.join(addresses)
+            if self.metadata.phase == "running":
+                await self._clock.sleep(_RUNNING_DISCOVERY_INTERVAL_S)
             else:
                 await backoff.pause()

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class MemberTls(NamedTuple):
-    """The certificates of the two ports of etcd, and of connections to the first one."""
+    """The TLS files of etcd's client and peer ports, and of the manager as etcd's client."""
 
     server: TlsFiles
     peer: TlsFiles
@@ -21,7 +21,7 @@ class MemberTls(NamedTuple):
 
 
 def tls_next_to(ca: Path) -> MemberTls:
-    """Return the files in the directory of a CA. Both ports require certificates of it."""
+    """Return the TLS files in a CA's directory. Both ports require client certificates."""
     server, peer, client = (files_of(ca.parent, role) for role in ROLES)
     return MemberTls(
         TlsFiles(cert_file=server.certificate, key_file=server.key, ca_file=ca, client_auth=True),

@@ -1,4 +1,4 @@
-"""What a manager is started with. Files and settings are translated to this."""
+"""The options of a manager. Both `cluster.yaml` and a server's settings are translated to these."""
 
 from __future__ import annotations
 
@@ -13,45 +13,45 @@ RestorePolicy = Literal["auto", "ask", "never"]
 
 
 class DefragmentationOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """When a database returns its free space to the disk."""
+    """The thresholds and minimum interval for defragmenting a member's database."""
 
-    # The free share of the file, and the size of the file, from which it is worth it.
+    # Defragment only if at least this fraction of a file of at least this size is free.
     free_share: float = 0.5
     size_bytes_min: int = 256 << 20
     # A member is defragmented at most once in this time. 0: never.
     interval_s: float = 24 * 3600.0
 
 
-class AuthorityOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The CA that signs this machine's certificates, and the hosts that they are for."""
+class CaOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The CA that signs this machine's certificates, and the host names that these must cover."""
 
     certificate: Path
-    # Only where certificates are signed.
+    # Set only on machines that sign certificates.
     key: Path | None = None
     hosts: tuple[str, ...] = ()
 
 
 class ManagerOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The manager of one machine."""
+    """The configuration of one machine's manager."""
 
-    # Its own files: memory, pid and log of etcd.
+    # Holds the manager's state file, and etcd's pid file and log.
     directory: Path
     member: MemberOptions
     # The client URL of this machine's member, as seen from this machine.
     local_url: str
     size: int = 1
     binary: Path | None = None
-    # Directories and patterns with more etcd programs, for upgrades.
+    # Directories and glob patterns with more etcd binaries, for upgrades.
     binaries: tuple[str, ...] = ()
     restore: RestorePolicy = "ask"
-    # Time that a member must be dead before another machine takes its place.
+    # How long a member must be dead before it is replaced.
     dead_after_s: float = 300.0
     # Whether etcd keeps running when the manager stops.
     keep_running: bool = False
-    # Whether other machines can be found, so that a machine alone must look for them first.
+    # Whether discovery is configured, so that even a cluster of one must look for peers first.
     has_peers: bool = False
-    # The HTTP API for load balancers: where others reach it, and where it listens. Empty: none.
+    # The advertised and the listen address of the HTTP API for load balancers. "" disables it.
     api_address: str = ""
     api_listen: str = ""
     defragmentation: DefragmentationOptions = DefragmentationOptions()
-    authority: AuthorityOptions | None = None
+    ca: CaOptions | None = None

@@ -1,6 +1,6 @@
-"""The state of a whole cluster: what etcd's members and the managers' cards say, put together.
+"""Builds the cluster status from the etcd members' responses and the gossip metadata.
 
-It works while etcd does not run, or has no majority: the cards are then all that is known.
+It also works while etcd is down or has no quorum: then only the metadata is available.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ import msgspec
 
 from decube.kit.errors import DecubeError
 from decube.parts.etcd_clusters.healing.plan import quorum
-from decube.parts.etcd_clusters.members.client import first_answer
+from decube.parts.etcd_clusters.members.client import first_response
 from decube.parts.etcd_clusters.members.keys import SharedKeys, SharedSettings
-from decube.parts.etcd_clusters.members.messages import NO_MEMBER, Member, Status
+from decube.parts.etcd_clusters.members.messages import NO_MEMBER, Member, StatusResponse
 from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.etcd_clusters.card import Card
+    from decube.parts.etcd_clusters.card import MemberMetadata
     from decube.parts.etcd_clusters.context import ManagerContext
     from decube.parts.etcd_clusters.machines import Machine
     from decube.parts.etcd_clusters.types import Role
@@ -29,218 +29,243 @@ if TYPE_CHECKING:
 _ALARM: Final = re.compile(r"alarm:\s*(\w+)")
 
 
-class Seen(NamedTuple):
-    """A member and its state, which is None if its etcd does not answer."""
+class ProbedMember(NamedTuple):
+    """An etcd member with its status, which is None if it does not respond."""
 
     member: Member
     url: str
-    status: Status | None
+    status: StatusResponse | None
 
     @property
     def name(self) -> str:
-        """Its name; the id of a member that has never started."""
+        """The member's name, or its id if it has never started."""
         return self.member.name or f"{self.member.id:x}"
 
 
-class Overview(NamedTuple):
-    """Everything that one look at a cluster found."""
+class ClusterOverview(NamedTuple):
+    """A snapshot of the cluster: its members, the machines in gossip, and the shared settings."""
 
-    members: tuple[Seen, ...]
+    members: tuple[ProbedMember, ...]
     machines: tuple[Machine, ...]
-    own: Card
-    # None without a majority.
+    own: MemberMetadata
+    # None without quorum.
     settings: SharedSettings | None
 
     @property
-    def voters(self) -> list[Seen]:
-        """The members with a vote."""
-        return [seen for seen in self.members if not seen.member.is_learner]
+    def voters(self) -> list[ProbedMember]:
+        """The members that are not learners."""
+        return [probed for probed in self.members if not probed.member.is_learner]
 
     @property
-    def leader(self) -> Seen | None:
-        """The member that most others follow, if it answers."""
-        leaders = [seen.status.leader for seen in self.members if seen.status is not None]
-        wanted = max(set(leaders), key=leaders.count, default=NO_MEMBER)
-        return next((seen for seen in self.members if seen.member.id == wanted != NO_MEMBER), None)
+    def leader(self) -> ProbedMember | None:
+        """The member that most members report as their leader."""
+        leader_ids = [probed.status.leader for probed in self.members if probed.status is not None]
+        leader_id = max(set(leader_ids), key=leader_ids.count, default=NO_MEMBER)
+        return next(
+            (probed for probed in self.members if probed.member.id == leader_id != NO_MEMBER), None
+        )
 
     @property
-    def tolerates(self) -> int:
-        """How many members can still fail. Negative without a majority."""
-        return sum(seen.status is not None for seen in self.voters) - quorum(len(self.voters))
+    def failure_tolerance(self) -> int:
+        """The number of further member failures that the cluster survives. Negative without quorum."""
+        return sum(probed.status is not None for probed in self.voters) - quorum(len(self.voters))
 
     @property
-    def cards(self) -> list[Card]:
-        """The cards of this machine and of the others that are alive."""
-        others = (one.card for one in self.machines if one.state == "alive")
-        return [self.own, *(card for card in others if card is not None)]
+    def live_metadata(self) -> list[MemberMetadata]:
+        """The metadata of this machine and of the other live machines."""
+        others = (machine.metadata for machine in self.machines if machine.state == "alive")
+        return [self.own, *(peer for peer in others if peer is not None)]
 
 
-async def look(context: ManagerContext) -> Overview:
-    """Ask all members. Takes as long as the slowest may."""
+async def fetch_overview(context: ManagerContext) -> ClusterOverview:
+    """Query all members concurrently for their status."""
     machines = context.machines
     urls = [context.options.local_url, *machines.running_urls()]
-    own = machines.card
+    own = machines.metadata
     members: Sequence[Member] = ()
     if own.phase == "running" or len(urls) > 1:
         try:
-            answer = await first_answer(
-                urls, lambda url: context.members.members(url, linearizable=False)
+            response = await first_response(
+                urls, lambda url: context.etcd.list_members(url, linearizable=False)
             )
-            members = answer.members
+            members = response.members
         except DecubeError:
             members = ()
-    seen = await asyncio.gather(*(_ask(context, member) for member in members))
-    found = Overview(tuple(seen), machines.others(), own, None)
-    return found._replace(settings=await _settings(context, found))
+    probed = await asyncio.gather(*(_probe(context, member) for member in members))
+    overview = ClusterOverview(tuple(probed), machines.others(), own, None)
+    return overview._replace(settings=await _read_shared_settings(context, overview))
 
 
-async def _ask(context: ManagerContext, member: Member) -> Seen:
+async def _probe(context: ManagerContext, member: Member) -> ProbedMember:
     is_own = context.options.member.peer_url in member.peer_urls
     url = context.options.local_url if is_own else next(iter(member.client_urls), "")
     try:
-        return Seen(member, url, await context.members.status(url) if url else None)
+        return ProbedMember(member, url, await context.etcd.status(url) if url else None)
     except DecubeError:
-        return Seen(member, url, None)
+        return ProbedMember(member, url, None)
 
 
-async def _settings(context: ManagerContext, found: Overview) -> SharedSettings | None:
-    """Read the shared settings, which needs a majority."""
-    if found.leader is None or found.tolerates < 0:
+async def _read_shared_settings(
+    context: ManagerContext, overview: ClusterOverview
+) -> SharedSettings | None:
+    """Read the shared settings. Return None without quorum."""
+    if overview.leader is None or overview.failure_tolerance < 0:
         return None
-    urls = [seen.url for seen in found.members if seen.status is not None]
+    urls = [probed.url for probed in overview.members if probed.status is not None]
     try:
-        return await first_answer(urls, lambda url: SharedKeys(context.members, url).settings())
+        return await first_response(urls, lambda url: SharedKeys(context.etcd, url).settings())
     except DecubeError:
         return None
 
 
-def status_of(found: Overview, size: int) -> ClusterStatus:
-    """Describe what a look found. `size` is what the files of the machines say."""
-    leader, settings = found.leader, found.settings
-    cards = found.cards
-    machines = _machines(found)
+def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
+    """Convert an overview to the API's `ClusterStatus`. `size` is the configured cluster size."""
+    leader, settings = overview.leader, overview.settings
+    peers = overview.live_metadata
+    machines = _machine_statuses(overview)
     alarms = sorted({alarm for machine in machines for alarm in machine.alarms})
     reason = ""
     if settings is None:
-        reason = why_unhealthy(found)
+        reason = unhealthy_reason(overview)
     elif alarms:
         reason = f"alarm {', '.join(alarms)}: writes are refused"
-    leading = next((card for card in cards if leader and card.member_id == leader.member.id), None)
-    cluster_id = next((s.status.header.cluster_id for s in found.members if s.status), 0)
+    leader_metadata = next(
+        (peer for peer in peers if leader and peer.member_id == leader.member.id), None
+    )
+    cluster_id = next(
+        (probed.status.header.cluster_id for probed in overview.members if probed.status), 0
+    )
     return ClusterStatus(
-        machine=found.own.name,
+        machine=overview.own.name,
         cluster_id=f"{cluster_id:x}" if cluster_id else "",
         size=(settings.size if settings else 0) or size,
         healthy=not reason,
         reason=reason,
         leader=leader.name if leader and settings else "",
-        tolerates=max(0, found.tolerates),
+        tolerates=max(0, overview.failure_tolerance),
         paused=settings.paused if settings else "",
         version=settings.version if settings else "",
         machines=machines,
-        waits_for=_waits_for(leading, cards),
-        last_backup=max(card.last_backup for card in cards),
-        last_verified=max(card.last_verified for card in cards),
-        backup_problem=next((card.backup_problem for card in cards if card.backup_problem), ""),
+        waits_for=_waits_for(leader_metadata, peers),
+        last_backup=max(peer.last_backup for peer in peers),
+        last_verified=max(peer.last_verified for peer in peers),
+        backup_problem=next((peer.backup_problem for peer in peers if peer.backup_problem), ""),
         last_removal=settings.healed_at if settings else "",
     )
 
 
-def _waits_for(leading: Card | None, cards: Sequence[Card]) -> str:
-    """Return why the next automatic change waits. The leader's machine knows most."""
-    if leading is None or leading.waits_for:
-        return leading.waits_for if leading else ""
-    return next((f"{card.name}: {card.waits_for}" for card in cards if card.waits_for), "")
+def _waits_for(leader: MemberMetadata | None, peers: Sequence[MemberMetadata]) -> str:
+    """Return why the next automatic change is blocked, preferring the leader's reason."""
+    if leader is None or leader.waits_for:
+        return leader.waits_for if leader else ""
+    return next((f"{peer.name}: {peer.waits_for}" for peer in peers if peer.waits_for), "")
 
 
-def why_unhealthy(found: Overview) -> str:
-    """Return why writes are impossible."""
-    if not found.members:
-        return found.own.reason or "etcd does not answer"
-    answering = sum(seen.status is not None for seen in found.voters)
-    if found.tolerates < 0:
-        needed = quorum(len(found.voters))
-        return f"{answering} of {len(found.voters)} members answer, and {needed} must"
-    return "the members have no leader" if found.leader is None else "the cluster does not answer"
+def unhealthy_reason(overview: ClusterOverview) -> str:
+    """Return why the cluster cannot accept writes."""
+    if not overview.members:
+        return overview.own.reason or "etcd does not answer"
+    responding = sum(probed.status is not None for probed in overview.voters)
+    if overview.failure_tolerance < 0:
+        needed = quorum(len(overview.voters))
+        return f"{responding} of {len(overview.voters)} members answer, and {needed} must"
+    return (
+        "the members have no leader" if overview.leader is None else "the cluster does not answer"
+    )
 
 
-def _machines(found: Overview) -> tuple[MachineStatus, ...]:
-    """Describe the members, and then the machines that are not members."""
-    by_url = {one.card.peer_url: one for one in found.machines if one.card is not None}
-    leader = found.leader
-    index = leader.status.raft_index if leader is not None and leader.status is not None else 0
-    described = []
-    for seen in found.members:
-        machine = next((by_url.pop(url) for url in seen.member.peer_urls if url in by_url), None)
-        is_own = found.own.peer_url in seen.member.peer_urls
-        card = found.own if is_own else machine.card if machine else None
-        reason = _reason(seen, card, machine)
-        status = _member(seen, leader, index, reason)
-        address = card.api_address if card is not None else ""
-        described.append(msgspec.structs.replace(status, api_address=address))
-    if not any(found.own.peer_url in seen.member.peer_urls for seen in found.members):
-        described.append(_machine(found.own, found.own.reason))
-    described += [
-        _machine(one.card, one.card.reason if one.state == "alive" else _silence(one))
-        for one in by_url.values()
-        if one.card is not None and one.state in ("alive", "suspect")
+def _machine_statuses(overview: ClusterOverview) -> tuple[MachineStatus, ...]:
+    """Return the status of each member, and of each live machine that is not a member."""
+    by_url = {
+        machine.metadata.peer_url: machine
+        for machine in overview.machines
+        if machine.metadata is not None
+    }
+    leader = overview.leader
+    leader_index = (
+        leader.status.raft_index if leader is not None and leader.status is not None else 0
+    )
+    statuses = []
+    for probed in overview.members:
+        machine = next((by_url.pop(url) for url in probed.member.peer_urls if url in by_url), None)
+        is_own = overview.own.peer_url in probed.member.peer_urls
+        metadata = overview.own if is_own else machine.metadata if machine else None
+        reason = _member_reason(probed, metadata, machine)
+        status = _member_status(probed, leader, leader_index, reason)
+        address = metadata.api_address if metadata is not None else ""
+        statuses.append(msgspec.structs.replace(status, api_address=address))
+    if not any(overview.own.peer_url in probed.member.peer_urls for probed in overview.members):
+        statuses.append(_non_member_status(overview.own, overview.own.reason))
+    statuses += [
+        _non_member_status(
+            machine.metadata,
+            machine.metadata.reason if machine.state == "alive" else _absence_reason(machine),
+        )
+        for machine in by_url.values()
+        if machine.metadata is not None and machine.state in ("alive", "suspect")
     ]
-    return tuple(sorted(described, key=lambda machine: machine.name))
+    return tuple(sorted(statuses, key=lambda machine: machine.name))
 
 
-def _reason(seen: Seen, card: Card | None, machine: Machine | None) -> str:
-    if seen.status is not None:
-        return "" if seen.status.leader else "it knows no leader"
+def _member_reason(
+    probed: ProbedMember, metadata: MemberMetadata | None, machine: Machine | None
+) -> str:
+    if probed.status is not None:
+        return "" if probed.status.leader else "it knows no leader"
     if machine is not None and machine.state != "alive":
-        return _silence(machine)
-    if card is not None and card.reason:
-        return card.reason
+        return _absence_reason(machine)
+    if metadata is not None and metadata.reason:
+        return metadata.reason
     return "etcd does not answer"
 
 
-def _silence(machine: Machine) -> str:
+def _absence_reason(machine: Machine) -> str:
     if machine.state == "left":
         return "its manager was stopped"
     return f"the machine has not answered for {machine.silent_s:.0f} s"
 
 
-def _member(seen: Seen, leader: Seen | None, index: int, reason: str) -> MachineStatus:
-    member, status = seen.member, seen.status
+def _member_status(
+    probed: ProbedMember, leader: ProbedMember | None, leader_index: int, reason: str
+) -> MachineStatus:
+    member, status = probed.member, probed.status
     role: Role = "learner" if member.is_learner else "follower"
     if status is None:
         role = "unknown"
     elif leader is not None and member.id == leader.member.id:
         role = "leader"
-    known = status or Status()
+    values = status or StatusResponse()
     return MachineStatus(
-        name=seen.name,
+        name=probed.name,
         role=role,
         healthy=status is not None and not reason,
         reason=reason,
         member_id=f"{member.id:x}",
         peer_url=",".join(member.peer_urls),
         client_url=",".join(member.client_urls),
-        version=known.version,
-        revision=known.header.revision,
-        lag=max(0, index - known.raft_applied_index) if status else 0,
-        db_size_bytes=known.db_size,
-        db_size_in_use_bytes=known.db_size_in_use,
+        version=values.version,
+        revision=values.header.revision,
+        lag=max(0, leader_index - values.raft_applied_index) if status else 0,
+        db_size_bytes=values.db_size,
+        db_size_in_use_bytes=values.db_size_in_use,
         alarms=tuple(
-            found[1] for text in known.errors if (found := _ALARM.search(text)) is not None
+            match[1] for error in values.errors if (match := _ALARM.search(error)) is not None
         ),
     )
 
 
-def _machine(card: Card, reason: str) -> MachineStatus:
-    """Describe a machine that is not a member."""
-    role: Role = "unknown" if card.has_data else "spare" if card.phase == "spare" else "waiting"
+def _non_member_status(metadata: MemberMetadata, reason: str) -> MachineStatus:
+    """Return the status of a machine that is not an etcd member."""
+    role: Role = (
+        "unknown" if metadata.has_data else "spare" if metadata.phase == "spare" else "waiting"
+    )
     return MachineStatus(
-        name=card.name,
+        name=metadata.name,
         role=role,
         healthy=False,
-        reason=reason or card.phase,
-        peer_url=card.peer_url,
-        client_url=card.client_url,
-        api_address=card.api_address,
-        version=card.etcd_version,
+        reason=reason or metadata.phase,
+        peer_url=metadata.peer_url,
+        client_url=metadata.client_url,
+        api_address=metadata.api_address,
+        version=metadata.etcd_version,
     )

@@ -1,4 +1,4 @@
-"""Etcd clusters as a part of a server, which only shows them."""
+"""The part that lets a DeCube server report the status of etcd clusters. It changes nothing."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from decube.serving.part import Part
 from decube.serving.rest.routes import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
-    from decube.parts.etcd_clusters.known_clusters import KnownClusters
+    from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
 
 
 class EtcdClustersPart(Part):
-    """The route `/api/v1/clusters`."""
+    """Serves `/api/v1/clusters`."""
 
-    def __init__(self, clusters: KnownClusters) -> None:
+    def __init__(self, clusters: ClusterStatusCache) -> None:
         self._clusters = clusters
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Return the route."""
+        """Return the REST route that lists clusters."""
         return RestRoutes(ClusterRoutes(self._clusters))

@@ -1,6 +1,6 @@
-"""What people and programs can ask a manager, without any transport.
+"""The operations of a manager's API, independent of the transport.
 
-Each machine answers for the whole cluster. Status and members also work while etcd does not run.
+Every machine can serve requests for the whole cluster. Status and members work while etcd is down.
 """
 
 from __future__ import annotations
@@ -8,32 +8,32 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.etcd_clusters.backups.lone_member import lone_member
-from decube.parts.etcd_clusters.overview import look, status_of
+from decube.parts.etcd_clusters.backups.lone_member import standalone_etcd
+from decube.parts.etcd_clusters.overview import cluster_status, fetch_overview
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.parts.etcd_clusters.backups.manifest import Backup
     from decube.parts.etcd_clusters.backups.schedule import BackupSchedule, Progress
-    from decube.parts.etcd_clusters.changes.changes import Changes
-    from decube.parts.etcd_clusters.changes.restore import Restores
+    from decube.parts.etcd_clusters.changes.changes import MemberChanges
+    from decube.parts.etcd_clusters.changes.restore import RestoreCommand
     from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.lifecycle import Lifecycle
-    from decube.parts.etcd_clusters.members.messages import Status
-    from decube.parts.etcd_clusters.types import ClusterStatus, Event
+    from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
+    from decube.parts.etcd_clusters.members.messages import StatusResponse
+    from decube.parts.etcd_clusters.types import ClusterStatus, HistoryEvent
 
 
 class ClusterService:
-    """The cluster of one manager. `changes` and `restores` change it."""
+    """Reads a cluster's status, history and backups. `changes` and `restores` modify it."""
 
     def __init__(
         self,
         context: ManagerContext,
         schedule: BackupSchedule,
-        lifecycle: Lifecycle,
-        changes: Changes,
-        restores: Restores,
+        lifecycle: MemberLifecycle,
+        changes: MemberChanges,
+        restores: RestoreCommand,
     ) -> None:
         self._context = context
         self._schedule = schedule
@@ -42,18 +42,20 @@ class ClusterService:
         self.restores = restores
 
     async def status(self) -> ClusterStatus:
-        """Describe the cluster as this machine sees it."""
-        return status_of(await look(self._context), self._context.machines.wanted_size(0))
+        """Return the cluster's status as seen from this machine."""
+        return cluster_status(
+            await fetch_overview(self._context), self._context.machines.desired_size(0)
+        )
 
-    async def local_status(self) -> Status | None:
-        """Return the state of this machine's etcd, None if it does not answer."""
+    async def local_status(self) -> StatusResponse | None:
+        """Return the status of the local etcd member, None if it does not respond."""
         try:
-            return await self._context.members.status(self._context.options.local_url)
+            return await self._context.etcd.status(self._context.options.local_url)
         except DecubeError:
             return None
 
-    async def history(self) -> Sequence[Event]:
-        """Return what was changed, oldest first. Raises `Unavailable` without a majority."""
+    async def history(self) -> Sequence[HistoryEvent]:
+        """Return the cluster's event history, oldest first. Raises `Unavailable` without quorum."""
         try:
             return await self._context.events.read()
         except Unavailable as error:
@@ -63,12 +65,12 @@ class ClusterService:
             ) from error
 
     async def snapshot(self, report: Progress) -> Backup:
-        """Back up the data of this machine's member, also without a majority."""
-        others = self._context.machines.running_urls(self._context.memory.now.cluster_id)
-        answers = await self.local_status() is not None
-        if answers or others or not self._context.disk.has_data:
+        """Back up the local member's data, even without quorum."""
+        others = self._context.machines.running_urls(self._context.state_file.current.cluster_id)
+        responds = await self.local_status() is not None
+        if responds or others or not self._context.disk.has_data:
             return await self._schedule.create(report=report)
-        async with lone_member(self._context, self._lifecycle.process) as url:
+        async with standalone_etcd(self._context, self._lifecycle.process) as url:
             return await self._schedule.create(report=report, url=url)
 
     async def snapshots(self) -> Sequence[Backup]:

@@ -1,4 +1,4 @@
-"""What the service of a cluster accepts and reports, as its API and the command line show it."""
+"""The request and response bodies of a manager's API."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ Role = Literal["leader", "follower", "learner", "spare", "waiting", "unknown"]
 
 
 class _Value(msgspec.Struct, frozen=True, kw_only=True):
-    """A value of the API."""
+    """The base of all request and response bodies."""
 
 
 class MachineStatus(_Value, frozen=True, kw_only=True):
@@ -18,7 +18,7 @@ class MachineStatus(_Value, frozen=True, kw_only=True):
 
     name: str
     role: Role
-    # Whether its etcd answers.
+    # Whether its etcd responds.
     healthy: bool
     # Why it waits, or what is wrong.
     reason: str = ""
@@ -39,7 +39,7 @@ class MachineStatus(_Value, frozen=True, kw_only=True):
 class ClusterStatus(_Value, frozen=True, kw_only=True):
     """The whole cluster, as one machine sees it."""
 
-    # The machine that answered.
+    # The machine that built this status.
     machine: str
     cluster_id: str
     # The number of members that the cluster should have.
@@ -81,8 +81,8 @@ class KnownClusterList(_Value, frozen=True, kw_only=True):
     clusters: list[KnownCluster]
 
 
-class Event(_Value, frozen=True, kw_only=True):
-    """Something that a manager or an administrator changed."""
+class HistoryEvent(_Value, frozen=True, kw_only=True):
+    """An entry of the cluster's history: a change made by a manager or an administrator."""
 
     at: str
     machine: str
@@ -90,53 +90,53 @@ class Event(_Value, frozen=True, kw_only=True):
     details: str = ""
 
 
-class Planned(_Value, frozen=True, kw_only=True):
-    """The steps of a change, done or only planned (`--dry-run`)."""
+class ChangePlan(_Value, frozen=True, kw_only=True):
+    """The steps of a change that was applied, or with `--dry-run` only planned."""
 
     steps: tuple[str, ...]
     done: bool
-    # What cannot be brought back afterwards; an administrator must confirm it.
+    # The data that the change destroys, which an administrator must confirm.
     loses: str = ""
 
 
-class Change(_Value, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A request to change the cluster. With `dry_run` it is only checked and planned."""
+class ChangeRequest(_Value, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A request to change the cluster. With `dry_run` it is only validated and planned."""
 
     dry_run: bool = False
 
 
-class Pause(Change, frozen=True, kw_only=True):
-    """Stop automatic changes. `by` is the user."""
+class PauseRequest(ChangeRequest, frozen=True, kw_only=True):
+    """A request to pause or resume automatic changes. `by` is the user's name."""
 
     by: str = ""
 
 
-class Switchover(Change, frozen=True, kw_only=True):
-    """Let another member lead; without a name the one with the newest data."""
+class SwitchoverRequest(ChangeRequest, frozen=True, kw_only=True):
+    """A request to transfer leadership to a member, by default the most up-to-date one."""
 
     to: str = ""
 
 
-class Replace(Change, frozen=True, kw_only=True):
-    """Remove a member, so that its machine or a spare one joins again."""
+class ReplaceRequest(ChangeRequest, frozen=True, kw_only=True):
+    """A request to remove a member, so that its machine or a spare rejoins without data."""
 
     member: str
 
 
-class Resize(Change, frozen=True, kw_only=True):
-    """Change how many members the cluster has."""
+class ResizeRequest(ChangeRequest, frozen=True, kw_only=True):
+    """A request to change the number of members."""
 
     size: int
 
 
-class Upgrade(Change, frozen=True, kw_only=True):
-    """Let all members run a version of etcd, one after the other."""
+class UpgradeRequest(ChangeRequest, frozen=True, kw_only=True):
+    """A request for a rolling upgrade or downgrade of etcd."""
 
     version: str
 
 
-class Restore(Change, frozen=True, kw_only=True):
-    """Found the cluster again: from a backup, by default the newest, or without data."""
+class RestoreRequest(ChangeRequest, frozen=True, kw_only=True):
+    """A request to bootstrap the cluster anew: from a backup, by default the newest, or empty."""
 
     snapshot: str = ""
     empty: bool = False

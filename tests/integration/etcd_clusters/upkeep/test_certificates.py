@@ -13,12 +13,7 @@ from cryptography import x509
 from tests.support.managed_cluster import ManagedCluster, ManagedMachine, managed_cluster
 from tests.support.waiting import wait_until
 
-from decube.parts.etcd_clusters.certificates import (
-    ROLES,
-    create_authority,
-    files_of,
-    renew_certificates,
-)
+from decube.parts.etcd_clusters.certificates import ROLES, create_ca, files_of, renew_certificates
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -57,7 +52,7 @@ def load(cluster: ManagedCluster) -> Iterator[None]:
 
 def test_certificates_are_renewed_without_a_restart(tmp_path: Path) -> None:
     """Connections failed between the replacement of the key and that of the certificate."""
-    authority = create_authority(tmp_path / "ca", NOW)
+    authority = create_ca(tmp_path / "ca", NOW)
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
         machine.use_tls(authority.certificate.parent)
@@ -81,7 +76,7 @@ def test_certificates_are_renewed_without_a_restart(tmp_path: Path) -> None:
 
 
 def test_a_machine_without_the_key_reports_the_expiry(tmp_path: Path) -> None:
-    authority = create_authority(tmp_path / "ca", NOW)
+    authority = create_ca(tmp_path / "ca", NOW)
     renew_certificates(authority, ["127.0.0.1"], NOW - timedelta(340))
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
@@ -97,7 +92,7 @@ def test_a_machine_without_the_key_reports_the_expiry(tmp_path: Path) -> None:
 
 def test_the_ca_is_replaced_under_load(tmp_path: Path) -> None:
     """The steps of the guide: both are trusted, the new one signs, the old one goes."""
-    old, new = (create_authority(tmp_path / name, NOW) for name in ("old", "new"))
+    old, new = (create_ca(tmp_path / name, NOW) for name in ("old", "new"))
     with managed_cluster(tmp_path) as cluster:
         for machine in cluster.machines:
             machine.use_tls(old.certificate.parent)

@@ -9,9 +9,15 @@ import msgspec
 import pytest
 from tests.support.effort import EFFORT
 
-from decube.parts.etcd_clusters.card import Card, Order, Proposal
-from decube.parts.etcd_clusters.founding.absent_data import to_remember, why_not_found
-from decube.parts.etcd_clusters.founding.agreement import Accept, Commit, Found, Propose, next_step
+from decube.parts.etcd_clusters.card import BootstrapProposal, MemberMetadata, RestoreOrder
+from decube.parts.etcd_clusters.founding.absent_data import bootstrap_blocker, machines_with_data
+from decube.parts.etcd_clusters.founding.agreement import (
+    Accept,
+    Bootstrap,
+    Commit,
+    Propose,
+    next_step,
+)
 from decube.parts.etcd_clusters.machines import Machine
 
 if TYPE_CHECKING:
@@ -20,31 +26,31 @@ if TYPE_CHECKING:
 OLD = 7
 
 
-def card(name: str, size: int = 3, **fields: object) -> Card:
-    plain = Card(name=name, peer_url=f"http://{name}:2380", client_url=name, size=size)
+def card(name: str, size: int = 3, **fields: object) -> MemberMetadata:
+    plain = MemberMetadata(name=name, peer_url=f"http://{name}:2380", client_url=name, size=size)
     return msgspec.structs.replace(plain, **fields)
 
 
-def heard(found: Card, state: str = "alive") -> Machine:
+def heard(found: MemberMetadata, state: str = "alive") -> Machine:
     return Machine(found.name, state, 0.0, found)
 
 
 def test_a_machine_remembers_who_had_data() -> None:
     own, member = card("m4"), card("m1", has_data=True, cluster_id=OLD, phase="running")
-    remembered = to_remember(own, [heard(member)], ())
-    assert "m1 has data, but is away" in why_not_found(own, [], remembered, 0)
-    assert to_remember(own, [], remembered) == remembered
+    remembered = machines_with_data(own, [heard(member)], ())
+    assert "m1 has data, but is away" in bootstrap_blocker(own, [], remembered, 0)
+    assert machines_with_data(own, [], remembered) == remembered
     # It came back without data.
-    assert to_remember(own, [heard(card("m1"))], remembered) == ()
+    assert machines_with_data(own, [heard(card("m1"))], remembered) == ()
     # An administrator replaced its cluster.
-    replaced = Order(given_at=None, machine="m2", replaces=(OLD,))  # type: ignore[arg-type]
-    assert to_remember(own, [heard(card("m2", order=replaced))], remembered) == ()
+    replaced = RestoreOrder(given_at=None, machine="m2", replaces=(OLD,))  # type: ignore[arg-type]
+    assert machines_with_data(own, [heard(card("m2", order=replaced))], remembered) == ()
 
 
 def test_machines_that_left_a_running_cluster_are_forgotten() -> None:
     own, member = card("m4"), card("m2", has_data=True, cluster_id=OLD, phase="running")
     former = card("m1", has_data=True, cluster_id=OLD)
-    known = to_remember(own, [heard(member)], [former])
+    known = machines_with_data(own, [heard(member)], [former])
     assert [one.name for one in known] == ["m2"]
 
 
@@ -52,34 +58,34 @@ class DividedMachine:
     """A manager that sees the present cards of the machines on its side of the network."""
 
     def __init__(self, name: str, size: int, total: int) -> None:
-        self.card = card(name, size)
-        self.founded: Proposal | None = None
+        self.metadata = card(name, size)
+        self.founded: BootstrapProposal | None = None
         self._total = total
 
-    def step(self, others: Sequence[Card]) -> None:
-        step = next_step(self.card, others)
+    def step(self, others: Sequence[MemberMetadata]) -> None:
+        step = next_step(self.metadata, others)
         missing = self._total - len(others) - 1
-        if isinstance(step, Propose | Accept | Commit) and why_not_found(
-            self.card, [heard(other) for other in others], (), missing
+        if isinstance(step, Propose | Accept | Commit) and bootstrap_blocker(
+            self.metadata, [heard(other) for other in others], (), missing
         ):
             return
         match step:
             case Propose(number, founders):
-                token = f"{self.card.name}-{number}"
-                proposed = Proposal(
-                    round=number, proposer=self.card.name, founders=founders, token=token
+                token = f"{self.metadata.name}-{number}"
+                proposed = BootstrapProposal(
+                    round=number, proposer=self.metadata.name, founders=founders, token=token
                 )
                 self._update(round=number, accepted=proposed, committed=False)
             case Accept(proposal):
                 self._update(round=proposal.round, accepted=proposal, committed=False)
             case Commit(_):
                 self._update(committed=True)
-            case Found(proposal):
+            case Bootstrap(proposal):
                 self.founded = proposal
                 self._update(committed=True, has_data=True, phase="starting")
 
     def _update(self, **fields: object) -> None:
-        self.card = msgspec.structs.replace(self.card, **fields)
+        self.metadata = msgspec.structs.replace(self.metadata, **fields)
 
 
 @pytest.mark.effort
@@ -98,7 +104,9 @@ def test_a_divided_network_has_one_cluster(size: int, total: int) -> None:
             at = draw.randrange(total)
             if machines[at].founded is None:
                 side = [
-                    one.card for n, one in enumerate(machines) if n != at and sides[n] == sides[at]
+                    one.metadata
+                    for n, one in enumerate(machines)
+                    if n != at and sides[n] == sides[at]
                 ]
                 machines[at].step(side)
         started = [machine.founded for machine in machines if machine.founded]

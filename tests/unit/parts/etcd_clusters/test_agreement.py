@@ -8,11 +8,11 @@ import msgspec
 import pytest
 from tests.support.effort import EFFORT
 
-from decube.parts.etcd_clusters.card import Card, Proposal
+from decube.parts.etcd_clusters.card import BootstrapProposal, MemberMetadata
 from decube.parts.etcd_clusters.founding.agreement import (
     Accept,
+    Bootstrap,
     Commit,
-    Found,
     Join,
     Propose,
     Wait,
@@ -24,16 +24,18 @@ class SimulatedMachine:
     """A manager: its durable state, its card, and the cards that have reached it."""
 
     def __init__(self, name: str, size: int) -> None:
-        self.card = Card(name=name, peer_url=f"http://{name}:2380", client_url=name, size=size)
-        self.seen: dict[str, Card] = {}
-        self.founded: Proposal | None = None
+        self.card = MemberMetadata(
+            name=name, peer_url=f"http://{name}:2380", client_url=name, size=size
+        )
+        self.seen: dict[str, MemberMetadata] = {}
+        self.founded: BootstrapProposal | None = None
         self.alive = True
 
     def step(self) -> str:
         step = next_step(self.card, list(self.seen.values()))
         match step:
             case Propose(number, founders):
-                proposal = Proposal(
+                proposal = BootstrapProposal(
                     round=number,
                     proposer=self.card.name,
                     founders=founders,
@@ -44,14 +46,14 @@ class SimulatedMachine:
                 self._accept(proposal)
             case Commit(_):
                 self._update(committed=True)
-            case Found(proposal):
+            case Bootstrap(proposal):
                 self.founded = proposal
                 self._update(committed=True, has_data=True, phase="starting")
             case Wait(reason):
                 return reason
         return type(step).__name__
 
-    def _accept(self, proposal: Proposal) -> None:
+    def _accept(self, proposal: BootstrapProposal) -> None:
         self._update(round=proposal.round, accepted=proposal, committed=False)
 
     def _update(self, **fields: object) -> None:
@@ -97,10 +99,10 @@ def test_a_founder_that_was_away_starts_with_the_others() -> None:
     machines[2].step()
     exchange(machines)
     # The last machine does not see that the first one commits and starts.
-    assert [machines[0].step(), machines[0].step()] == ["Commit", "Found"]
+    assert [machines[0].step(), machines[0].step()] == ["Commit", "Bootstrap"]
     assert machines[2].step() == "m0 waits for all machines"
     exchange(machines)
-    assert machines[2].step() == "Found"
+    assert machines[2].step() == "Bootstrap"
     assert machines[2].founded == machines[0].founded
 
 
@@ -117,16 +119,16 @@ def test_founders_that_never_had_data_start_again() -> None:
     first, second, third = (machine.card for machine in started_without_data())
     assert first.accepted is not None
     with_data = msgspec.structs.replace(third, has_data=True, phase="starting")
-    assert next_step(first, [second, with_data], founded=True) == Found(first.accepted)
+    assert next_step(first, [second, with_data], has_started_etcd=True) == Bootstrap(first.accepted)
 
 
 def test_a_founder_does_not_start_again_if_the_others_can_run_without_it() -> None:
     """It could have had data, and lost it before the manager looked."""
     first, second, third = (machine.card for machine in started_without_data())
-    found = next_step(first, [], founded=True)
+    found = next_step(first, [], has_started_etcd=True)
     assert found == Wait("2 of the 3 machines that started the cluster are away")
     running = msgspec.structs.replace(third, has_data=True, phase="running")
-    assert next_step(first, [second, running], founded=True) == Join((third.client_url,))
+    assert next_step(first, [second, running], has_started_etcd=True) == Join((third.client_url,))
 
 
 def test_a_machine_without_data_joins_a_cluster_that_runs() -> None:

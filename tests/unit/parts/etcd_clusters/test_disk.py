@@ -28,7 +28,7 @@ def test_a_restored_log_is_moved_to_another_file_system(tmp_path: Path) -> None:
     with tempfile.TemporaryDirectory(dir="/dev/shm") as other:
         disk = MemberDisk(tmp_path / "data", Path(other) / "wal")
         disk.prepare()
-        disk.put_in_place(tmp_path / "restored")
+        disk.install_restored(tmp_path / "restored")
         assert disk.has_data
         assert (Path(other) / "wal" / LOG).read_text() == "log"
         assert (disk.member / "snap" / "db").read_text() == "database"
@@ -40,7 +40,7 @@ def test_an_interrupted_restore_leaves_no_log_without_its_database(tmp_path: Pat
     fill(tmp_path / "restored" / "member", tmp_path / "restored" / "member" / "wal")
     disk = MemberDisk(tmp_path / "missing", tmp_path / "wal")
     with pytest.raises(FileNotFoundError):
-        disk.put_in_place(tmp_path / "restored")
+        disk.install_restored(tmp_path / "restored")
     assert not disk.has_data
 
 

@@ -60,19 +60,19 @@ async def wait_for(
 async def test_members_see_each_others_cards_and_ends(members: Members) -> None:
     first, second = await members.open(b"first"), await members.open(b"second")
     second.join([first.address, second.address])
-    (peer,) = await wait_for(first, lambda peers: [p.card for p in peers] == [b"second"])
+    (peer,) = await wait_for(first, lambda peers: [p.metadata for p in peers] == [b"second"])
     assert peer.address == second.address
     assert peer.state == "alive"
     assert peer.silent_s < PATIENCE_S
     first.publish(b"new")
-    await wait_for(second, lambda peers: [p.card for p in peers] == [b"new"])
+    await wait_for(second, lambda peers: [p.metadata for p in peers] == [b"new"])
     await second.close()
     await second.close()
     await wait_for(first, lambda peers: [p.state for p in peers] == ["left"])
     statistics = first.statistics()
     assert statistics.frames_sent > 0
     assert statistics.frames_received > 0
-    assert not any(statistics.frames_refused.values())
+    assert not any(statistics.frames_rejected.values())
 
 
 async def test_a_wait_without_a_change_ends_in_time(members: Members) -> None:
@@ -84,14 +84,14 @@ async def test_a_wait_without_a_change_ends_in_time(members: Members) -> None:
 async def test_keys_are_replaced_without_an_interruption(members: Members) -> None:
     first, second = await members.open(b"first"), await members.open(b"second")
     second.join([first.address])
-    await wait_for(first, lambda peers: [p.card for p in peers] == [b"second"])
+    await wait_for(first, lambda peers: [p.metadata for p in peers] == [b"second"])
     new = bytes(32 * [1])
     first.set_keys([KEY, new])
     second.set_keys([new, KEY])
     first.set_keys([new])
     second.publish(b"later")
     # A frame with the old key can still be on its way, and is refused.
-    (peer,) = await wait_for(first, lambda peers: [p.card for p in peers] == [b"later"])
+    (peer,) = await wait_for(first, lambda peers: [p.metadata for p in peers] == [b"later"])
     assert peer.state == "alive"
 
 

@@ -8,59 +8,61 @@ from typing import TYPE_CHECKING, cast
 import msgspec
 import pytest
 
-from decube.parts.etcd_clusters.card import Card, Order
+from decube.parts.etcd_clusters.card import MemberMetadata, RestoreOrder
 from decube.parts.etcd_clusters.founding.agreement import Join, Wait, next_step
-from decube.parts.etcd_clusters.founding.memory import MemoryFile
-from decube.parts.etcd_clusters.founding.orders import Orders, newer_order, with_old_data
+from decube.parts.etcd_clusters.founding.memory import ManagerStateFile
+from decube.parts.etcd_clusters.founding.orders import RestoreOrders, newer_order, with_old_data
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.etcd_clusters.machines import Machines
+    from decube.parts.etcd_clusters.machines import GossipView
 
 OLD, NEW, OTHER = 1, 2, 3
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-ORDER = Order(given_at=NOW, machine="m1", backup="b", replaces=(OLD,))
+ORDER = RestoreOrder(given_at=NOW, machine="m1", backup="b", replaces=(OLD,))
 
 
-def card(name: str, **fields: object) -> Card:
-    plain = Card(name=name, peer_url=name, client_url=name, size=3)
+def card(name: str, **fields: object) -> MemberMetadata:
+    plain = MemberMetadata(name=name, peer_url=name, client_url=name, size=3)
     return msgspec.structs.replace(plain, **fields)
 
 
 class KnownMachines:
     """The cards that a machine has, without a network."""
 
-    def __init__(self, own: Card, *others: Card, are_trusted: bool = True) -> None:
-        self.card = own
+    def __init__(
+        self, own: MemberMetadata, *others: MemberMetadata, are_trusted: bool = True
+    ) -> None:
+        self.metadata = own
         self.are_trusted = are_trusted
         self._others = others
 
     def update(self, **fields: object) -> None:
-        self.card = msgspec.structs.replace(self.card, **fields)
+        self.metadata = msgspec.structs.replace(self.metadata, **fields)
 
-    def alive(self) -> list[Card]:
+    def alive(self) -> list[MemberMetadata]:
         return list(self._others)
 
 
-def orders_of(directory: Path, machines: KnownMachines, cluster_id: int) -> Orders:
-    memory = MemoryFile(directory)
-    memory.change(cluster_id=cluster_id)
-    return Orders(memory, cast("Machines", machines))
+def orders_of(directory: Path, machines: KnownMachines, cluster_id: int) -> RestoreOrders:
+    memory = ManagerStateFile(directory)
+    memory.update(cluster_id=cluster_id)
+    return RestoreOrders(memory, cast("GossipView", machines))
 
 
 def test_data_of_a_replaced_cluster_is_left_once(tmp_path: Path) -> None:
     machines = KnownMachines(card("m2"), card("m1", order=ORDER, restores=True))
     orders = orders_of(tmp_path, machines, OLD)
-    assert orders.must_leave()
+    assert orders.must_set_data_aside()
     # A manager that was killed in between continues.
     orders = orders_of(tmp_path, machines, OLD)
-    assert orders.must_leave()
-    orders.left()
-    assert not orders.must_leave()
-    assert orders.to_found is None
+    assert orders.must_set_data_aside()
+    orders.mark_data_set_aside()
+    assert not orders.must_set_data_aside()
+    assert orders.to_bootstrap is None
     assert orders.waits_for == "m1"
-    assert machines.card.order == ORDER
+    assert machines.metadata.order == ORDER
     assert orders.done() is None
     assert orders.waits_for == ""
 
@@ -70,28 +72,28 @@ def test_other_data_is_never_left(tmp_path: Path, cluster_id: int, *, are_truste
     """Such as data that is newer than the order, or an order that anyone could have forged."""
     giver = card("m1", order=ORDER)
     machines = KnownMachines(card("m2"), giver, are_trusted=are_trusted)
-    assert not orders_of(tmp_path, machines, cluster_id).must_leave()
+    assert not orders_of(tmp_path, machines, cluster_id).must_set_data_aside()
 
 
 def test_only_the_machine_of_the_order_founds(tmp_path: Path) -> None:
     machines = KnownMachines(card("m1"))
     orders = orders_of(tmp_path, machines, OLD)
     orders.give(ORDER)
-    assert machines.card.restores
-    assert orders.must_leave()
-    orders.left()
-    assert orders.to_found == ORDER
+    assert machines.metadata.restores
+    assert orders.must_set_data_aside()
+    orders.mark_data_set_aside()
+    assert orders.to_bootstrap == ORDER
     assert orders.done() == ORDER
-    assert not machines.card.restores
+    assert not machines.metadata.restores
 
 
 def test_a_machine_that_was_replaced_itself_does_not_found_again(tmp_path: Path) -> None:
     """Its old disk came back, and the others still show the order that it once gave."""
     machines = KnownMachines(card("m1"), card("m2", order=ORDER, phase="running"))
     orders = orders_of(tmp_path, machines, OLD)
-    assert orders.must_leave()
-    orders.left()
-    assert orders.to_found is None
+    assert orders.must_set_data_aside()
+    orders.mark_data_set_aside()
+    assert orders.to_bootstrap is None
 
 
 def test_empty_machines_wait_for_the_restore_and_ignore_the_old_cluster() -> None:
@@ -106,7 +108,7 @@ def test_empty_machines_wait_for_the_restore_and_ignore_the_old_cluster() -> Non
 
 
 def test_the_newer_of_two_orders_wins() -> None:
-    later = Order(given_at=NOW + timedelta(seconds=1), machine="m2")
+    later = RestoreOrder(given_at=NOW + timedelta(seconds=1), machine="m2")
     assert newer_order(ORDER, [card("m2", order=later, restores=True)]) == later
     assert newer_order(later, [card("m1", order=ORDER, restores=True)]) is None
     assert newer_order(ORDER, [card("m2", order=later)]) is None

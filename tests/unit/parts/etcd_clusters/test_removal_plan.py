@@ -5,41 +5,41 @@ from __future__ import annotations
 import pytest
 
 from decube.parts.etcd_clusters.healing.plan import (
-    Keep,
-    Observed,
-    Remove,
-    Situation,
+    KeepMembers,
+    ObservedMember,
+    RemovalInputs,
+    RemoveMember,
     plan_removal,
 )
 from decube.parts.etcd_clusters.members.messages import MemberId
 
 
-def members(*dead_s: float, learners: int = 0) -> tuple[Observed, ...]:
+def members(*dead_s: float, learners: int = 0) -> tuple[ObservedMember, ...]:
     """Make members m1, m2, ... of which m1 leads. 0 means that one answers."""
     return tuple(
-        Observed(
+        ObservedMember(
             id=MemberId(number),
             name=f"m{number}",
             is_leader=number == 1,
             is_learner=number > len(dead_s) - learners,
-            answers=seconds == 0,
+            responds=seconds == 0,
             dead_s=seconds,
         )
         for number, seconds in enumerate(dead_s, 1)
     )
 
 
-def check(situation: Situation, expected: str) -> None:
+def check(situation: RemovalInputs, expected: str) -> None:
     """Compare the plan: the name of the member to remove, or a part of the reason to wait."""
     found = plan_removal(situation)
-    if isinstance(found, Remove):
+    if isinstance(found, RemoveMember):
         assert found.member.name == expected
     else:
         assert expected in found.waits_for, found
 
 
 def test_a_healthy_cluster_needs_nothing() -> None:
-    assert plan_removal(Situation(members=members(0, 0, 0), size=3)) == Keep()
+    assert plan_removal(RemovalInputs(members=members(0, 0, 0), size=3)) == KeepMembers()
 
 
 @pytest.mark.parametrize(
@@ -57,11 +57,11 @@ def test_a_healthy_cluster_needs_nothing() -> None:
     ],
 )
 def test_dead_members(dead_s: tuple[float, ...], spares: int, expected: str) -> None:
-    check(Situation(members=members(*dead_s), size=len(dead_s), spares=spares), expected)
+    check(RemovalInputs(members=members(*dead_s), size=len(dead_s), spares=spares), expected)
 
 
 def test_changes_are_apart_from_each_other() -> None:
-    situation = Situation(members=members(0, 0, 300), size=3, spares=1, cool_down_s=30)
+    situation = RemovalInputs(members=members(0, 0, 300), size=3, spares=1, cool_down_s=30)
     check(situation, "m3 is removed in 30 s")
 
 
@@ -79,7 +79,7 @@ def test_changes_are_apart_from_each_other() -> None:
     ],
 )
 def test_a_cluster_shrinks_from_its_end(
-    found: tuple[Observed, ...], size: int, expected: str
+    found: tuple[ObservedMember, ...], size: int, expected: str
 ) -> None:
     """A cluster with a dead member never shrank: it waited for that member."""
-    check(Situation(members=found, size=size, cool_down_s=30), expected)
+    check(RemovalInputs(members=found, size=size, cool_down_s=30), expected)

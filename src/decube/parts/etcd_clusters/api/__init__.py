@@ -1,1 +1,1 @@
-"""The HTTP API of a manager: for its own machine, and for load balancers."""
+"""The HTTP API of a manager, for the CLI on its machine and for load balancers."""

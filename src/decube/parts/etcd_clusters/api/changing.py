@@ -11,13 +11,13 @@ import msgspec
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.http.server import error_fields, json_response
 from decube.parts.etcd_clusters.types import (
-    Pause,
-    Planned,
-    Replace,
-    Resize,
-    Restore,
-    Switchover,
-    Upgrade,
+    ChangePlan,
+    PauseRequest,
+    ReplaceRequest,
+    ResizeRequest,
+    RestoreRequest,
+    SwitchoverRequest,
+    UpgradeRequest,
 )
 
 if TYPE_CHECKING:
@@ -33,54 +33,54 @@ _PROGRESS_S: Final = 0.2
 _encode: Final = msgspec.json.Encoder(enc_hook=str).encode
 
 
-def changing_routes(service: ClusterService) -> Mapping[str, Route]:
-    """Return the routes for POST."""
+def write_routes(service: ClusterService) -> Mapping[str, Route]:
+    """Return the POST routes, which change the cluster."""
     changes = service.changes
 
     async def snapshot(_: Request) -> Response | JsonLines:
         return _snapshot_lines(service)
 
     return {
-        "/pause": _change(Pause, changes.pause),
-        "/resume": _change(Pause, changes.resume),
-        "/switchover": _change(Switchover, changes.switchover),
-        "/replace": _change(Replace, changes.replace),
-        "/resize": _change(Resize, changes.resize),
-        "/upgrade": _change(Upgrade, changes.upgrade),
-        "/restore": _change(Restore, service.restores.restore),
+        "/pause": _change_route(PauseRequest, changes.pause),
+        "/resume": _change_route(PauseRequest, changes.resume),
+        "/switchover": _change_route(SwitchoverRequest, changes.switchover),
+        "/replace": _change_route(ReplaceRequest, changes.replace),
+        "/resize": _change_route(ResizeRequest, changes.resize),
+        "/upgrade": _change_route(UpgradeRequest, changes.upgrade),
+        "/restore": _change_route(RestoreRequest, service.restores.restore),
         "/snapshots": snapshot,
     }
 
 
-def _change(body: type[Body], change: Callable[[Body], Awaitable[Planned]]) -> Route:
+def _change_route(body_type: type[Body], change: Callable[[Body], Awaitable[ChangePlan]]) -> Route:
     async def route(request: Request) -> Response:
         try:
-            wanted = msgspec.json.decode(request.body or b"{}", type=body)
+            decoded = msgspec.json.decode(request.body or b"{}", type=body_type)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Invalid(f"the request cannot be read: {error}") from error
-        return json_response(await change(wanted))
+        return json_response(await change(decoded))
 
     return route
 
 
 async def _snapshot_lines(service: ClusterService) -> JsonLines:
-    """Yield the progress of a backup, and at the end the backup or the error."""
-    state = (0, 0)
+    """Create a backup. Yield its progress as JSON lines, and last the backup or the error."""
+    progress = (0, 0)
 
     def report(done: int, total: int) -> None:
-        nonlocal state
-        state = done, total
+        nonlocal progress
+        progress = done, total
 
-    creating = asyncio.create_task(service.snapshot(report), name="snapshot")
+    task = asyncio.create_task(service.snapshot(report), name="snapshot")
     try:
-        while not creating.done():
-            yield _encode({"done_bytes": state[0], "total_bytes": state[1]})
-            await asyncio.wait({creating}, timeout=_PROGRESS_S)
+        while not task.done():
+            yield _encode({"done_bytes": progress[0], "total_bytes": progress[1]})
+            await asyncio.wait({task}, timeout=_PROGRESS_S)
         try:
-            yield _encode({"snapshot": creating.result()})
+            yield _encode({"snapshot": task.result()})
         except DecubeError as error:
             yield _encode({"error": error_fields(error)})
     finally:
-        creating.cancel()
+        task.cancel()
         with contextlib.suppress(asyncio.CancelledError, DecubeError):
-            await creating
+            await task

@@ -1,4 +1,4 @@
-"""The listeners of a manager: a Unix socket for its owner, and a TCP port that only reads."""
+"""The listeners of a manager: a Unix socket for its owner, and a read-only TCP port."""
 
 from __future__ import annotations
 
@@ -14,57 +14,57 @@ from decube.kit.unix_sockets import KEEP_FILE, private_socket
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.etcd_clusters.api.routes import Routes
+    from decube.parts.etcd_clusters.api.routes import ManagerRouter
 
 SOCKET_FILE: Final = "manager.sock"
 
 
-class Listeners(NamedTuple):
-    """The sockets of one manager, which are open from its start."""
+class ManagerListeners(NamedTuple):
+    """The manager's listening sockets, which are bound before its tasks start."""
 
-    machine: socket.socket
-    network: socket.socket | None
+    unix: socket.socket
+    tcp: socket.socket | None
 
     @classmethod
     def open(cls, directory: Path, address: str) -> Self:
-        """Open them. Raises `Invalid`."""
-        network = _bind_network(address) if address else None
-        return cls(_bind_machine(directory), network)
+        """Bind the Unix socket, and the TCP port if `address` is set. Raises `Invalid`."""
+        tcp = _bind_tcp(address) if address else None
+        return cls(_bind_unix(directory), tcp)
 
     def close(self) -> None:
-        """Close them, if their tasks have not done so."""
+        """Close the sockets, unless their servers have already done so."""
         for listener in self:
             if listener is not None:
                 listener.close()
 
 
-def _bind_machine(directory: Path) -> socket.socket:
-    """Return the Unix socket in a manager's directory, which only its owner can open."""
+def _bind_unix(directory: Path) -> socket.socket:
+    """Bind the Unix socket in the manager's directory, accessible only to its owner."""
     path = directory / SOCKET_FILE
     try:
         listener = private_socket(path)
-        # Commands that come before the task runs wait for it, instead of being refused.
+        # Listen at once, so that early commands queue instead of failing to connect.
         listener.listen()
     except OSError as error:
         raise Invalid(f"cannot make the socket {path}: {system_reason(error)}") from error
     return listener
 
 
-def _bind_network(address: str) -> socket.socket:
-    """Return a TCP socket. Raises `Invalid` if the address cannot be used."""
-    place = parse_address(address)
-    family = socket.AF_INET6 if ":" in place.host else socket.AF_INET
+def _bind_tcp(address: str) -> socket.socket:
+    """Bind the TCP port. Raises `Invalid` if the address cannot be used."""
+    parsed = parse_address(address)
+    family = socket.AF_INET6 if ":" in parsed.host else socket.AF_INET
     try:
-        return socket.create_server((place.host, place.port), family=family)
+        return socket.create_server((parsed.host, parsed.port), family=family)
     except OSError as error:
         raise Invalid(
             f"cannot listen on {address}: {system_reason(error)}", field="apiAddr"
         ) from error
 
 
-async def serve(listener: socket.socket, routes: Routes) -> None:
-    """Answer requests until cancelled."""
-    connections = HttpServer(routes.answer)
+async def serve(listener: socket.socket, routes: ManagerRouter) -> None:
+    """Serve HTTP requests on a listening socket until cancelled."""
+    connections = HttpServer(routes.dispatch)
     if listener.family == socket.AF_UNIX:
         server = await asyncio.start_unix_server(connections.serve, sock=listener, **KEEP_FILE)
     else:

@@ -1,6 +1,6 @@
 """The metrics of a manager, in Prometheus' text format.
 
-It is written here, because the library for it would take 2.5 MB of the manager's memory.
+The format is written by hand, because `prometheus_client` would cost the manager 2.5 MB of memory.
 docs/metrics.md describes each metric.
 """
 
@@ -24,7 +24,7 @@ MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class Metric(NamedTuple):
-    """A metric, with one label or none, and the value for each text of the label."""
+    """A Prometheus metric with at most one label, and its samples by label value."""
 
     name: str
     help: str
@@ -32,8 +32,8 @@ class Metric(NamedTuple):
     label: str = ""
 
 
-class Counters(NamedTuple):
-    """What the manager itself has counted since its start."""
+class ManagerCounters(NamedTuple):
+    """The manager's own counters and gauges, as opposed to the cluster's status."""
 
     etcd_restarts: int
     backup_failing: bool
@@ -42,92 +42,100 @@ class Counters(NamedTuple):
     certificates: Mapping[str, datetime]
 
 
-def metrics_route(service: ClusterService, count: Callable[[], Counters]) -> Route:
-    """Return the route of `/metrics`. It asks the whole cluster each time."""
+def metrics_route(service: ClusterService, count: Callable[[], ManagerCounters]) -> Route:
+    """Return the handler of `/metrics`, which queries all members on each scrape."""
 
     async def metrics(_: Request) -> Response:
-        return Response(body=page(await service.status(), count()), media_type=MEDIA_TYPE)
+        return Response(body=render_metrics(await service.status(), count()), media_type=MEDIA_TYPE)
 
     return metrics
 
 
-def page(status: ClusterStatus, counters: Counters) -> bytes:
-    """Return the page of `/metrics`."""
+def render_metrics(status: ClusterStatus, counters: ManagerCounters) -> bytes:
+    """Render the metrics in Prometheus' text format."""
     lines: list[str] = []
-    for metric in (*_of_cluster(status), *_of_machine(status), *_of_manager(counters)):
+    for metric in (
+        *_cluster_metrics(status),
+        *_machine_metrics(status),
+        *_manager_metrics(counters),
+    ):
         kind = "counter" if metric.name.endswith("_total") else "gauge"
         lines += [f"# HELP {metric.name} {metric.help}", f"# TYPE {metric.name} {kind}"]
-        for text, value in metric.values.items():
-            label = f'{{{metric.label}="{_escaped(text)}"}}' if metric.label else ""
+        for label_value, value in metric.values.items():
+            label = f'{{{metric.label}="{_escaped(label_value)}"}}' if metric.label else ""
             lines.append(f"{metric.name}{label} {float(value)}")
     return ("\n".join(lines) + "\n").encode()
 
 
-def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
-    members = [one for one in status.machines if one.member_id]
-    yield _one("healthy", "1 if the cluster accepts writes.", status.healthy)
-    yield _one("size", "Number of members that the cluster should have.", status.size)
-    yield _one("members", "Number of members.", len(members))
-    answering = sum(one.healthy for one in members)
-    yield _one("members_healthy", "Number of members that answer.", answering)
-    yield _one("tolerated_failures", "Number of members that can still fail.", status.tolerates)
-    yield _one("paused", "1 while automatic changes are paused.", bool(status.paused))
-    yield _one(
-        "last_backup_timestamp_seconds", "Newest backup; 0: none.", _seconds(status.last_backup)
+def _cluster_metrics(status: ClusterStatus) -> Iterator[Metric]:
+    members = [machine for machine in status.machines if machine.member_id]
+    yield _unlabeled("healthy", "1 if the cluster accepts writes.", status.healthy)
+    yield _unlabeled("size", "Number of members that the cluster should have.", status.size)
+    yield _unlabeled("members", "Number of members.", len(members))
+    responding = sum(machine.healthy for machine in members)
+    yield _unlabeled("members_healthy", "Number of members that answer.", responding)
+    yield _unlabeled(
+        "tolerated_failures", "Number of members that can still fail.", status.tolerates
     )
-    yield _one(
+    yield _unlabeled("paused", "1 while automatic changes are paused.", bool(status.paused))
+    yield _unlabeled(
+        "last_backup_timestamp_seconds",
+        "Newest backup; 0: none.",
+        _unix_seconds(status.last_backup),
+    )
+    yield _unlabeled(
         "last_verified_backup_timestamp_seconds",
         "Newest backup that was restored as a trial; 0: none.",
-        _seconds(status.last_verified),
+        _unix_seconds(status.last_verified),
     )
-    yield _one(
+    yield _unlabeled(
         "last_removal_timestamp_seconds",
         "Last automatic removal of a member; 0: none.",
-        _seconds(status.last_removal),
+        _unix_seconds(status.last_removal),
     )
 
 
-def _of_machine(status: ClusterStatus) -> Iterator[Metric]:
-    own = next((one for one in status.machines if one.name == status.machine), None)
+def _machine_metrics(status: ClusterStatus) -> Iterator[Metric]:
+    own = next((machine for machine in status.machines if machine.name == status.machine), None)
     if own is None:
         return
-    yield _one("member_healthy", "1 if this machine's etcd answers.", own.healthy)
-    yield _one("member_is_leader", "1 if this machine's member leads.", own.role == "leader")
+    yield _unlabeled("member_healthy", "1 if this machine's etcd answers.", own.healthy)
+    yield _unlabeled("member_is_leader", "1 if this machine's member leads.", own.role == "leader")
     if own.member_id:
-        yield from _of_member(own)
+        yield from _member_metrics(own)
 
 
-def _of_member(own: MachineStatus) -> Iterator[Metric]:
-    yield _one("member_lag_entries", "Raft entries that it has not applied yet.", own.lag)
-    yield _one("member_db_size_bytes", "Size of its database file.", own.db_size_bytes)
-    yield _one(
+def _member_metrics(own: MachineStatus) -> Iterator[Metric]:
+    yield _unlabeled("member_lag_entries", "Raft entries that it has not applied yet.", own.lag)
+    yield _unlabeled("member_db_size_bytes", "Size of its database file.", own.db_size_bytes)
+    yield _unlabeled(
         "member_db_size_in_use_bytes", "Used part of its database file.", own.db_size_in_use_bytes
     )
 
 
-def _of_manager(counters: Counters) -> Iterator[Metric]:
-    yield _one(
+def _manager_metrics(counters: ManagerCounters) -> Iterator[Metric]:
+    yield _unlabeled(
         "etcd_restarts_total", "Unexpected ends of this machine's etcd.", counters.etcd_restarts
     )
-    yield _one("backup_failing", "1 if the last backup here failed.", counters.backup_failing)
+    yield _unlabeled("backup_failing", "1 if the last backup here failed.", counters.backup_failing)
     gossip = counters.gossip
-    yield _one("gossip_frames_sent_total", "Sent frames of gossip.", gossip.frames_sent)
-    yield _one("gossip_frames_received_total", "Received frames.", gossip.frames_received)
-    refused = {reason: float(count) for reason, count in gossip.frames_refused.items()}
+    yield _unlabeled("gossip_frames_sent_total", "Sent frames of gossip.", gossip.frames_sent)
+    yield _unlabeled("gossip_frames_received_total", "Received frames.", gossip.frames_received)
+    rejected = {reason: float(count) for reason, count in gossip.frames_rejected.items()}
     name = "decube_cluster_gossip_frames_refused_total"
-    yield Metric(name, "Refused frames.", refused, "reason")
-    expiry = {role: at.timestamp() for role, at in counters.certificates.items()}
+    yield Metric(name, "Refused frames.", rejected, "reason")
+    expiry = {role: not_after.timestamp() for role, not_after in counters.certificates.items()}
     name = "decube_cluster_certificate_not_after_timestamp_seconds"
     yield Metric(name, "Expiry of a certificate of etcd.", expiry, "role")
 
 
-def _one(name: str, text: str, value: float) -> Metric:
-    return Metric(f"decube_cluster_{name}", text, {"": value})
+def _unlabeled(name: str, description: str, value: float) -> Metric:
+    return Metric(f"decube_cluster_{name}", description, {"": value})
 
 
-def _seconds(at: str) -> float:
-    return datetime.fromisoformat(at).timestamp() if at else 0.0
+def _unix_seconds(timestamp: str) -> float:
+    return datetime.fromisoformat(timestamp).timestamp() if timestamp else 0.0
 
 
-def _escaped(text: str) -> str:
-    return text.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
+def _escaped(label_value: str) -> str:
+    return label_value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")

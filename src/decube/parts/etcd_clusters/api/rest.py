@@ -1,4 +1,4 @@
-"""The route of a server's REST API that shows etcd clusters. Managers have an API of their own."""
+"""The route of a DeCube server's REST API that lists etcd clusters. Managers have their own API."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import get
 
 if TYPE_CHECKING:
-    from decube.parts.etcd_clusters.known_clusters import KnownClusters
+    from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
 
 
 class ClusterRoutes:
-    """The request handler."""
+    """The handler of `/api/v1/clusters`."""
 
-    def __init__(self, clusters: KnownClusters) -> None:
+    def __init__(self, clusters: ClusterStatusCache) -> None:
         self._clusters = clusters
 
     @get("/api/v1/clusters", needs("list", "clusters"))
@@ -27,4 +27,4 @@ class ClusterRoutes:
         The cluster of this server with the backend `cluster`, and those of the managers in
         `api.rest.cluster_managers`.
         """
-        return KnownClusterList(clusters=await self._clusters.look())
+        return KnownClusterList(clusters=await self._clusters.statuses())

@@ -1,7 +1,6 @@
-"""The routes of a manager.
+"""The routes of a manager's HTTP API.
 
-The Unix socket has all of them. The TCP port has only those that read, because it has no
-authentication.
+The Unix socket serves all of them. The TCP port has no authentication, so it serves only reads.
 """
 
 from __future__ import annotations
@@ -16,47 +15,48 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.kit.http.server import JsonLines, Request
-    from decube.parts.etcd_clusters.members.messages import Status
+    from decube.parts.etcd_clusters.members.messages import StatusResponse
     from decube.parts.etcd_clusters.service import ClusterService
 
     Route = Callable[[Request], Awaitable[Response | JsonLines]]
 
-_READS: Final = ("GET", "HEAD", "OPTIONS")
+_READ_METHODS: Final = ("GET", "HEAD", "OPTIONS")
 
 
-class Routes:
-    """Finds the function for a request."""
+class ManagerRouter:
+    """Dispatches requests to handlers by path and method."""
 
     def __init__(self, reads: Mapping[str, Route], changes: Mapping[str, Route]) -> None:
         self._reads = reads
         self._changes = changes
 
-    async def answer(self, request: Request) -> Response | JsonLines:
-        """Answer a request. Raises `DecubeError`."""
+    async def dispatch(self, request: Request) -> Response | JsonLines:
+        """Call the handler of a request, or respond with 404 or 405. Raises `DecubeError`."""
         reads, changes = self._reads.get(request.path), self._changes.get(request.path)
-        allowed = (*(_READS if reads else ()), *(("POST",) if changes else ()))
+        allowed = (*(_READ_METHODS if reads else ()), *(("POST",) if changes else ()))
         if not allowed:
-            known = " ".join(sorted({*self._reads, *self._changes}))
-            return _refusal(HTTPStatus.NOT_FOUND, "unknown_route", f"the routes are {known}")
+            paths = " ".join(sorted({*self._reads, *self._changes}))
+            return _error_response(HTTPStatus.NOT_FOUND, "unknown_route", f"the routes are {paths}")
         if request.method == "OPTIONS":
             return Response(headers=(("Allow", ", ".join(allowed)),))
-        if request.method in _READS and reads:
+        if request.method in _READ_METHODS and reads:
             return await reads(request)
         if request.method == "POST" and changes:
             return await changes(request)
         message = f"this route supports only {', '.join(allowed)}"
-        refusal = _refusal(HTTPStatus.METHOD_NOT_ALLOWED, "method_not_allowed", message)
-        return refusal._replace(headers=(("Allow", ", ".join(allowed)),))
+        response = _error_response(HTTPStatus.METHOD_NOT_ALLOWED, "method_not_allowed", message)
+        return response._replace(headers=(("Allow", ", ".join(allowed)),))
 
 
-def _refusal(status: int, code: str, message: str) -> Response:
+def _error_response(status: int, code: str, message: str) -> Response:
     return json_response({"error": {"code": code, "message": message, "details": {}}}, status)
 
 
-def reading_routes(service: ClusterService) -> Mapping[str, Route]:
-    """Return the routes that change nothing.
+def read_routes(service: ClusterService) -> Mapping[str, Route]:
+    """Return the GET routes.
 
-    Load balancers use the status: 200 if this machine is what the path names, else 503.
+    The health checks are for load balancers, as in Patroni: 200 if this member has the role that
+    the path names, otherwise 503.
     """
 
     async def status(_: Request) -> Response:
@@ -74,9 +74,9 @@ def reading_routes(service: ClusterService) -> Mapping[str, Route]:
     async def liveness(_: Request) -> Response:
         return json_response({"state": "running"})
 
-    def check(holds: Callable[[Status, Request], bool]) -> Route:
+    def check(predicate: Callable[[StatusResponse, Request], bool]) -> Route:
         async def route(request: Request) -> Response:
-            return _checked(await service.local_status(), request, holds)
+            return _health_response(await service.local_status(), request, predicate)
 
         return route
 
@@ -96,8 +96,10 @@ def reading_routes(service: ClusterService) -> Mapping[str, Route]:
     }
 
 
-def _checked(
-    status: Status | None, request: Request, holds: Callable[[Status, Request], bool]
+def _health_response(
+    status: StatusResponse | None,
+    request: Request,
+    predicate: Callable[[StatusResponse, Request], bool],
 ) -> Response:
     if status is None:
         return json_response({"state": "stopped", "role": ""}, HTTPStatus.SERVICE_UNAVAILABLE)
@@ -109,18 +111,18 @@ def _checked(
         "lag": _lag(status),
         "version": status.version,
     }
-    code = HTTPStatus.OK if holds(status, request) else HTTPStatus.SERVICE_UNAVAILABLE
+    code = HTTPStatus.OK if predicate(status, request) else HTTPStatus.SERVICE_UNAVAILABLE
     return json_response(fields, code)
 
 
-def _lag(status: Status) -> int:
+def _lag(status: StatusResponse) -> int:
     """Return how many committed entries this member has not applied."""
     return max(0, status.raft_index - status.raft_applied_index)
 
 
-def _is_replica(status: Status, request: Request) -> bool:
-    text = request.query.get("lag", "")
-    if text and not text.isdecimal():
-        raise Invalid(f'lag "{text}" is not a number of raft entries', field="lag")
+def _is_replica(status: StatusResponse, request: Request) -> bool:
+    lag_max = request.query.get("lag", "")
+    if lag_max and not lag_max.isdecimal():
+        raise Invalid(f'lag "{lag_max}" is not a number of raft entries', field="lag")
     follows = status.leader not in (0, status.header.member_id) and not status.is_learner
-    return follows and (not text or _lag(status) <= int(text))
+    return follows and (not lag_max or _lag(status) <= int(lag_max))

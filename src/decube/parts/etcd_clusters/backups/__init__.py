@@ -1,1 +1,1 @@
-"""Backups of etcd clusters: etcd's own database file in a directory or bucket."""
+"""Backups of etcd clusters: etcd snapshots, stored in a directory or bucket."""

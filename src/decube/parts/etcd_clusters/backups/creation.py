@@ -9,7 +9,7 @@ from decube.archives.chunks import ChunkForm
 from decube.archives.writing import write_chunks
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.etcd_clusters.backups.database import SentDatabase
+from decube.parts.etcd_clusters.backups.database import SnapshotVerifier
 from decube.parts.etcd_clusters.backups.manifest import BackupManifest
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class BackupDraft(NamedTuple):
-    """What is known about a backup before its database has arrived."""
+    """The manifest fields of a backup that are known before its snapshot is streamed."""
 
     id: str
     created_at: datetime
@@ -38,11 +38,11 @@ async def create_backup(
     compression: Compression,
     recipients: Recipients | None,
 ) -> BackupManifest:
-    """Store a database as etcd's Snapshot call sends it; see `Backups.create`."""
+    """Store a snapshot stream as chunks, then commit the manifest. See `BackupService.create`."""
     form = ChunkForm(compression, recipients)
-    sent = SentDatabase(database)
+    snapshot = SnapshotVerifier(database)
     try:
-        async with aclosing(sent.checked()) as content:
+        async with aclosing(snapshot.checked()) as content:
             written = await write_chunks(
                 index.location, index.folder(draft.id), content, form, lambda *_: None
             )
@@ -56,7 +56,7 @@ async def create_backup(
             size_bytes=written.size_bytes,
             stored_bytes=sum(chunk.stored_bytes for chunk in written.chunks),
             checksum=written.checksum,
-            database_checksum=sent.checksum,
+            database_checksum=snapshot.checksum,
             compression=form.compression,
             encryption=form.encryption,
             chunks=written.chunks,

@@ -1,4 +1,4 @@
-"""etcd's database file: a bbolt file, followed by its SHA-256 when etcd sends it."""
+"""The format of an etcd snapshot: a bbolt database file, followed by its SHA-256 as a trailer."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ HEAD_BYTES: Final = 80
 BLOCK_BYTES: Final = 1 << 18
 
 # The first page: a header of 16 bytes, and bbolt's `meta` with a checksum of its first 56 bytes.
-_META_AT: Final = 16
+_META_OFFSET: Final = 16
 _META: Final = struct.Struct("<IIIIQQQQQQ")
 _MAGIC: Final = 0xED0CDAED
 _VERSION: Final = 2
@@ -26,10 +26,10 @@ _FNV_PRIME: Final = 0x100000001B3
 
 
 def database_bytes(head: bytes) -> int | None:
-    """Return the length of a database by its first `HEAD_BYTES`, None if this is not one."""
+    """Return a bbolt file's size from its first `HEAD_BYTES`, None if they are not bbolt's."""
     if len(head) < HEAD_BYTES:
         return None
-    meta = head[_META_AT:HEAD_BYTES]
+    meta = head[_META_OFFSET:HEAD_BYTES]
     magic, version, page_bytes, _, _, _, _, pages, _, checksum = _META.unpack(meta)
     if (magic, version) != (_MAGIC, _VERSION) or checksum != _fnv_64a(meta[:-8]):
         return None
@@ -43,8 +43,8 @@ def _fnv_64a(content: bytes) -> int:
     return digest
 
 
-class SentDatabase:
-    """A database as etcd's Snapshot call sends it, checked while it passes.
+class SnapshotVerifier:
+    """Verifies a snapshot stream from etcd's `Snapshot` RPC while passing it on.
 
     `checksum` is the SHA-256 of the database without its trailer, in hex, known at the end.
     """
@@ -54,7 +54,7 @@ class SentDatabase:
         self.checksum = ""
 
     async def checked(self) -> AsyncGenerator[bytes, None]:
-        """Yield the file in blocks, and the trailer last. Raises `Unavailable` if it is wrong."""
+        """Yield the database in blocks, then the trailer. Raises `Unavailable` if it is corrupt."""
         digest = hashlib.sha256()
         held = b""
         is_first = True
@@ -75,14 +75,14 @@ class SentDatabase:
 
 
 async def _blocks(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Join pieces: etcd sends 32 KiB at a time, and each block costs some changes of threads."""
-    waiting: list[bytes] = []
+    """Coalesce etcd's 32 KiB messages into larger blocks, to save thread switches."""
+    buffered: list[bytes] = []
     size = 0
     async for piece in pieces:
-        waiting.append(piece)
+        buffered.append(piece)
         size += len(piece)
         if size >= BLOCK_BYTES:
-            yield b"".join(waiting)
-            waiting, size = [], 0
+            yield b"".join(buffered)
+            buffered, size = [], 0
     if size:
-        yield b"".join(waiting)
+        yield b"".join(buffered)

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import NotFound, Unavailable
-from decube.parts.etcd_clusters.backups.e2d_format import WHAT, decode
+from decube.parts.etcd_clusters.backups.e2d_format import E2D_SNAPSHOT, decode_e2d_snapshot
 from decube.parts.etcd_clusters.backups.manifest import Backup
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ E2D_ID: Final = "e2d"
 
 
 class E2dFile:
-    """The object `name` in a location. `key` follows from the CA's private key."""
+    """e2d's snapshot file `name` as a read-only backup. `key` is derived from the CA's key."""
 
     def __init__(self, location: Location, name: str, key: bytes | None) -> None:
         self._location = location
@@ -32,20 +32,20 @@ class E2dFile:
         except NotFound:
             return None
 
-    def _backup(self, found: StoredObject) -> Backup:
+    def _backup(self, stored: StoredObject) -> Backup:
         return Backup(
             id=E2D_ID,
-            created_at=found.modified_at,
+            created_at=stored.modified_at,
             revision=0,
             cluster_id="",
             etcd_version="",
-            size_bytes=found.size_bytes,
+            size_bytes=stored.size_bytes,
             checksum="",
             location=f"{self._location.url}/{self._name}",
         )
 
     async def database(self, backup: Backup) -> AsyncGenerator[bytes, None]:
-        """Read the database with a trailer. Raises `Unavailable` if the file has changed.
+        """Stream the decoded database and its trailer. Raises `Unavailable` if the file changes.
 
         The bytes must not be used before the end of the stream.
         """
@@ -62,13 +62,13 @@ class E2dFile:
                 offset += len(piece)
                 yield piece
 
-        decoded = decode(pieces(), self._key)
+        decoded = decode_e2d_snapshot(pieces(), self._key)
         await self._check_unchanged(backup)
         while (piece := await asyncio.to_thread(next, decoded, None)) is not None:
             yield piece
         await self._check_unchanged(backup)
 
     async def _check_unchanged(self, backup: Backup) -> None:
-        """Each part of the file is read by itself, so parts of two snapshots could be mixed."""
+        """Raise `Unavailable` if the file was replaced, since range reads could mix two versions."""
         if self._backup(await self._location.find(self._name)) != backup:
-            raise Unavailable(f"{WHAT} in {backup.location} has changed: try again")
+            raise Unavailable(f"{E2D_SNAPSHOT} in {backup.location} has changed: try again")

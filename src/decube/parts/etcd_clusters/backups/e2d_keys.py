@@ -26,19 +26,19 @@ _AGE_PREFIX: Final = "age-secret-key-"
 
 def e2d_key(ca_key: bytes) -> bytes:
     """Return e2d's key for snapshots: the SHA-512/256 of a private key in PEM. Raises `Invalid`."""
-    found = _PEM.search(ca_key)
-    if found is None:
+    match = _PEM.search(ca_key)
+    if match is None:
         raise Invalid("the key of the CA is not a private key in PEM")
     try:
-        content = base64.b64decode(b"".join(found[1].split()), validate=True)
+        content = base64.b64decode(b"".join(match[1].split()), validate=True)
     except ValueError:
-        # Without the cause: its text can contain a part of the key.
+        # Drop the cause, because its message can contain part of the key.
         raise Invalid("the key of the CA is not a valid PEM file") from None
     return hashlib.new("sha512_256", content).digest()
 
 
 def age_keys(key: bytes) -> tuple[Recipients, DecryptionKeys]:
-    """Return the key pair of age that follows from e2d's key."""
+    """Derive the age key pair for DeCube's own backups from e2d's key."""
     import pyrage  # noqa: PLC0415 - only where backups are encrypted
     from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF  # noqa: PLC0415
@@ -49,7 +49,7 @@ def age_keys(key: bytes) -> tuple[Recipients, DecryptionKeys]:
 
 
 def _bech32(prefix: str, content: bytes) -> str:
-    """Encode bytes as BIP 173 describes, which is how age writes keys."""
+    """Encode bytes as Bech32 (BIP 173), the format of age keys."""
     bits = int.from_bytes(content) << (-len(content) * 8 % 5)
     count = -(-len(content) * 8 // 5)
     values = [bits >> 5 * (count - 1 - position) & 31 for position in range(count)]

@@ -1,8 +1,8 @@
-"""The data of a member that does not answer, because most members of its cluster are lost.
+"""Reads the data of a member whose cluster has lost quorum, through a standalone etcd.
 
-An etcd that starts without a majority never answers clients. So this copies its files as a power
-cut would leave them, and starts another etcd on the copy, as a cluster of one. That etcd has
-everything that the member has in its log.
+An etcd that starts without quorum never responds to clients. So this takes a crash-consistent copy
+of its files, and starts a second etcd on the copy with `--force-new-cluster`. That etcd serves
+everything that the member has in its WAL.
 """
 
 from __future__ import annotations
@@ -38,23 +38,25 @@ _log = structlog.get_logger("decube.cluster")
 
 
 @contextlib.asynccontextmanager
-async def lone_member(context: ManagerContext, running: EtcdProcess | None) -> AsyncIterator[str]:
-    """Run an etcd on a copy of this machine's data, and provide its URL.
+async def standalone_etcd(
+    context: ManagerContext, running: EtcdProcess | None
+) -> AsyncIterator[str]:
+    """Run a standalone etcd on a copy of the local member's data, and yield its client URL.
 
     `running` is the etcd that uses the data. Raises `Unavailable` if the copy does not start.
     """
     scratch = context.options.directory / "lone-member"
-    member = _alone(context.options.member, scratch)
+    member = _standalone_options(context.options.member, scratch)
     await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
     process = None
     try:
-        with _stopped(running):
-            await asyncio.to_thread(_copy, context.options.member, scratch)
+        with _suspended(running):
+            await asyncio.to_thread(_copy_data, context.options.member, scratch)
         index = await asyncio.to_thread(commit_all, scratch / MEMBER / "wal")
         _log.info("starts etcd on a copy of the data, to read it without the others", index=index)
         arguments = command_line(member, None, context.binary.version)
         process = EtcdProcess.start(context.binary, arguments, scratch)
-        await _wait_for(context, member.client_url, process, scratch / LOG_FILE)
+        await _wait_until_leader(context, member.client_url, process, scratch / LOG_FILE)
         yield member.client_url
     finally:
         if process is not None:
@@ -62,8 +64,8 @@ async def lone_member(context: ManagerContext, running: EtcdProcess | None) -> A
         await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
 
 
-def _alone(member: MemberOptions, directory: Path) -> MemberOptions:
-    """Return the options for the copy: on free local ports, with the same certificates."""
+def _standalone_options(member: MemberOptions, directory: Path) -> MemberOptions:
+    """Return the options of the standalone etcd: free loopback ports, and the same certificates."""
     scheme = member.client_url.partition("://")[0]
     client, peer = (f"{scheme}://127.0.0.1:{port}" for port in _free_ports())
     tuning = msgspec.structs.replace(
@@ -85,14 +87,14 @@ def _alone(member: MemberOptions, directory: Path) -> MemberOptions:
 
 
 def _free_ports() -> tuple[int, int]:
-    place = ("127.0.0.1", 0)
-    with socket.create_server(place) as client, socket.create_server(place) as peer:
+    address = ("127.0.0.1", 0)
+    with socket.create_server(address) as client, socket.create_server(address) as peer:
         return client.getsockname()[1], peer.getsockname()[1]
 
 
 @contextlib.contextmanager
-def _stopped(running: EtcdProcess | None) -> Iterator[None]:
-    """Keep a process from writing, so that its files are as after a power cut."""
+def _suspended(running: EtcdProcess | None) -> Iterator[None]:
+    """Suspend a process with SIGSTOP, so that a copy of its files is crash-consistent."""
     if running is None:
         yield
         return
@@ -103,26 +105,28 @@ def _stopped(running: EtcdProcess | None) -> Iterator[None]:
         os.kill(running.pid, signal.SIGCONT)
 
 
-def _copy(member: MemberOptions, to: Path) -> None:
-    to.mkdir(mode=0o700)
-    shutil.copytree(member.directory / MEMBER, to / MEMBER)
+def _copy_data(member: MemberOptions, destination: Path) -> None:
+    destination.mkdir(mode=0o700)
+    shutil.copytree(member.directory / MEMBER, destination / MEMBER)
     if member.wal_directory is not None:
-        shutil.copytree(member.wal_directory, to / MEMBER / "wal")
+        shutil.copytree(member.wal_directory, destination / MEMBER / "wal")
 
 
-async def _wait_for(context: ManagerContext, url: str, process: EtcdProcess, log: Path) -> None:
-    """Wait until the copy leads itself."""
-    ended = asyncio.create_task(process.wait())
-    limit_s = context.clock.monotonic_s() + _START_S_MAX
+async def _wait_until_leader(
+    context: ManagerContext, url: str, process: EtcdProcess, log: Path
+) -> None:
+    """Wait until the standalone etcd has elected itself leader. Raises `Unavailable`."""
+    exited = asyncio.create_task(process.wait())
+    deadline_s = context.clock.monotonic_s() + _START_S_MAX
     try:
-        while not ended.done() and context.clock.monotonic_s() < limit_s:
+        while not exited.done() and context.clock.monotonic_s() < deadline_s:
             with contextlib.suppress(DecubeError):
-                if (await context.members.status(url)).leader:
+                if (await context.etcd.status(url)).leader:
                     return
             await context.clock.sleep(_POLL_S)
-        text = await asyncio.to_thread(log.read_bytes)
-        last = text[-_LOG_BYTES:].decode(errors="replace")
-        raise Unavailable(f"etcd does not start on the data of this machine: {last}")
+        output = await asyncio.to_thread(log.read_bytes)
+        tail = output[-_LOG_BYTES:].decode(errors="replace")
+        raise Unavailable(f"etcd does not start on the data of this machine: {tail}")
     finally:
-        ended.cancel()
-        await asyncio.wait({ended})
+        exited.cancel()
+        await asyncio.wait({exited})

@@ -1,4 +1,4 @@
-"""A backup, and its manifest. docs/internals/etcd-backup-format.md describes each field."""
+"""The types of a backup and its manifest, which docs/internals/etcd-backup-format.md describes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BackupManifest(msgspec.Struct, frozen=True, kw_only=True):
-    """A manifest. `checksum` covers the file with its trailer, `database_checksum` without it."""
+    """A backup's manifest. `checksum` includes the trailer, `database_checksum` does not."""
 
     format: Literal["decube-etcd-backup"] = FORMAT
     format_version: int = FORMAT_VERSION
@@ -59,10 +59,10 @@ class BackupManifest(msgspec.Struct, frozen=True, kw_only=True):
     chunks: tuple[ChunkEntry, ...]
 
 
-def _defect(manifest: BackupManifest) -> str | None:
+def _manifest_error(manifest: BackupManifest) -> str | None:
     for name in ("cluster_id", "etcd_version"):
-        if not _WORD.fullmatch(text := getattr(manifest, name)):
-            return f"{name} is {shown(text)}"
+        if not _WORD.fullmatch(value := getattr(manifest, name)):
+            return f"{name} is {shown(value)}"
     if not _SHA256.fullmatch(manifest.database_checksum):
         return f"database_checksum is {shown(manifest.database_checksum)}, not a SHA-256"
     return None
@@ -75,5 +75,5 @@ BACKUP_FORMAT: Final = ManifestFormat(
     version=FORMAT_VERSION,
     type=BackupManifest,
     id_prefix="backup",
-    defect=_defect,
+    defect=_manifest_error,
 )

@@ -15,8 +15,8 @@ from decube.kit.errors import Invalid
 from decube.parts.etcd_clusters.backups.e2d_file import E2dFile
 from decube.parts.etcd_clusters.backups.e2d_keys import age_keys
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
-from decube.parts.etcd_clusters.backups.places import open_places
-from decube.parts.etcd_clusters.backups.service import BackupOptions, Backups, BackupStore
+from decube.parts.etcd_clusters.backups.places import open_locations
+from decube.parts.etcd_clusters.backups.service import BackupOptions, BackupService, BackupStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,15 +33,13 @@ def open_backups(
     *,
     metadata_allowed: bool = False,
     parent: str = "",
-) -> Backups:
-    """Open the backups of a cluster, without any request.
+) -> BackupService:
+    """Build the backup service from a cluster's settings, without any network request.
 
-    `directory` contains the backups if the settings name no other place, and temporary files.
-    `e2d_key` is the result of `e2d_keys.e2d_key`, if this machine has the CA's private key.
-    `metadata_allowed` lets a bucket use the role of this machine, like `metadataCredentials`.
-    `parent` is a folder for the backups in a location that others use too. It is created.
-
-    Raises `Invalid` that names the wrong setting.
+    `directory` holds temporary files, and the backups if the settings name no other location.
+    `e2d_key` is set if this machine has the CA's private key. `metadata_allowed` lets a bucket use
+    this machine's cloud role, like `metadataCredentials`. `parent` is a folder for the backups
+    within a shared location. Raises `Invalid`, naming the wrong setting.
     """
     if settings.extra_args:
         _log.warning(
@@ -50,13 +48,15 @@ def open_backups(
             names=sorted(settings.extra_args),
         )
     recipients, load_keys = _encryption(settings, e2d_key)
-    places = open_places(settings, directory, os.environ, metadata_allowed=metadata_allowed)
+    locations = open_locations(settings, directory, os.environ, metadata_allowed=metadata_allowed)
     store = BackupStore(
         index=ManifestIndex(
-            places.location, BACKUP_FORMAT, f"{parent}/{places.folder}" if parent else places.folder
+            locations.location,
+            BACKUP_FORMAT,
+            f"{parent}/{locations.folder}" if parent else locations.folder,
         ),
-        is_own=places.is_own,
-        e2d=E2dFile(*places.e2d, e2d_key) if places.e2d else None,
+        is_own=locations.is_own,
+        e2d=E2dFile(*locations.e2d, e2d_key) if locations.e2d else None,
     )
     options = BackupOptions(
         scratch=directory,
@@ -66,22 +66,24 @@ def open_backups(
         retention_count=settings.retention_count,
         retention_age_s=settings.retention_age.seconds,
     )
-    return Backups(store, options)
+    return BackupService(store, options)
 
 
 def _encryption(
     settings: BackupSettings, e2d_key: bytes | None
 ) -> tuple[Recipients | None, Callable[[], DecryptionKeys | None]]:
-    """Return the recipients of new backups, and what loads the keys of existing ones."""
+    """Return the recipients of new backups, and a function that loads the decryption keys."""
     if settings.identity_file:
         # It is read again for each use; checking it now reports a mistake at the start.
         with naming("snapshot.identityFile"):
             DecryptionKeys.load(Path(settings.identity_file))
 
     def load_keys() -> DecryptionKeys | None:
-        own = DecryptionKeys.load(Path(settings.identity_file)) if settings.identity_file else None
-        of_ca = age_keys(e2d_key)[1] if e2d_key else None
-        return own.joined(of_ca) if own and of_ca else own or of_ca
+        from_file = (
+            DecryptionKeys.load(Path(settings.identity_file)) if settings.identity_file else None
+        )
+        from_ca = age_keys(e2d_key)[1] if e2d_key else None
+        return from_file.joined(from_ca) if from_file and from_ca else from_file or from_ca
 
     if settings.recipients:
         with naming("snapshot.recipients"):

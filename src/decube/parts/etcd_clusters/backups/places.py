@@ -1,7 +1,7 @@
-"""Where the backups of a cluster are, and e2d's snapshot file.
+"""Resolves where a cluster's backups are stored, and builds the backup service from its settings.
 
-A location contains the backups in the folder `etcd-backups`. With e2d's `file` and no location,
-they are next to that file, in the folder `<file>.backups`.
+A location holds the backups in the folder `etcd-backups`. If only e2d's `file` is set, they are
+next to that file, in the folder `<file>.backups`.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ _SPACES: Final = re.compile(r"https?://([a-z0-9-]+)\.digitaloceanspaces\.com(?:/
 _SPACES_KEYS: Final = ("SPACES_ACCESS_KEY", "SPACES_SECRET_KEY")
 
 
-class Places(NamedTuple):
+class BackupLocations(NamedTuple):
     """The location and folder of the backups, and the location and key of e2d's file, if any.
 
-    `is_own` is true for the manager's own directory, which is created when it is needed.
+    `is_own` is true for the manager's own directory, which is created on demand.
     """
 
     location: Location
@@ -42,14 +42,14 @@ class Places(NamedTuple):
     e2d: tuple[Location, str] | None
 
 
-def open_places(
+def open_locations(
     settings: BackupSettings,
     directory: Path,
     environment: Mapping[str, str],
     *,
     metadata_allowed: bool = False,
-) -> Places:
-    """Open the places that the settings name, without any request. Raises `Invalid`."""
+) -> BackupLocations:
+    """Open the configured backup locations, without any network request. Raises `Invalid`."""
     allowed = settings.metadata_credentials or metadata_allowed
     e2d = None
     if settings.file:
@@ -59,14 +59,16 @@ def open_places(
     if settings.location:
         with naming("snapshot.location"):
             location = _open(settings.location, environment, metadata_allowed=allowed)
-            return Places(location, FOLDER, is_own=False, e2d=e2d)
+            return BackupLocations(location, FOLDER, is_own=False, e2d=e2d)
     if e2d is not None:
-        return Places(e2d[0], f"{e2d[1]}.backups", is_own=False, e2d=e2d)
-    return Places(open_location(str(directory), environment), FOLDER, is_own=True, e2d=None)
+        return BackupLocations(e2d[0], f"{e2d[1]}.backups", is_own=False, e2d=e2d)
+    return BackupLocations(
+        open_location(str(directory), environment), FOLDER, is_own=True, e2d=None
+    )
 
 
 def parse_file_url(url: str) -> tuple[str, str]:
-    """Divide the URL of e2d's file into a location and a key in it. Raises `Invalid`."""
+    """Split the URL of e2d's snapshot file into a location and a key. Raises `Invalid`."""
     parts = urlsplit(url)
     if parts.scheme.lower() == "file":
         path = Path(unquote(parts.netloc + parts.path))
@@ -75,9 +77,9 @@ def parse_file_url(url: str) -> tuple[str, str]:
         return str(path.parent), path.name
     if parts.scheme.lower() == "s3" and parts.netloc:
         bucket, key = f"s3://{parts.netloc}", parts.path.strip("/")
-    elif (found := _SPACES.match(url)) and parts.path.strip("/"):
+    elif (match := _SPACES.match(url)) and parts.path.strip("/"):
         name, _, key = parts.path.strip("/").partition("/")
-        bucket = f"{found[0].rstrip('/')}/{name}"
+        bucket = f"{match[0].rstrip('/')}/{name}"
     else:
         raise Invalid(
             "this is neither file://<path>, s3://<bucket>[/key] nor "
@@ -87,21 +89,21 @@ def parse_file_url(url: str) -> tuple[str, str]:
     return (f"{bucket}/{prefix}" if prefix else bucket), name
 
 
-def _open(text: str, environment: Mapping[str, str], *, metadata_allowed: bool) -> Location:
-    """Open a location, which can also be the URL of a Space."""
+def _open(url: str, environment: Mapping[str, str], *, metadata_allowed: bool) -> Location:
+    """Open a directory or bucket. A DigitalOcean Spaces URL is opened as an S3 bucket."""
     missing = ""
-    if found := _SPACES.match(text):
-        bucket = urlsplit(text).path.strip("/")
+    if match := _SPACES.match(url):
+        bucket = urlsplit(url).path.strip("/")
         if not bucket:
-            raise Invalid(f"{text} names no bucket")
-        environment = _spaces_environment(found[1], environment)
+            raise Invalid(f"{url} names no bucket")
+        environment = _spaces_environment(match[1], environment)
         metadata_allowed = False
-        missing = f"no credentials for {text}: set {' and '.join(_SPACES_KEYS)}"
-        text = f"s3://{bucket}"
-    location = open_location(text, environment, metadata_allowed=metadata_allowed, must_exist=True)
-    refusal = getattr(location, "refusal", None)
-    if isinstance(refusal, Unauthenticated):
-        message = missing or refusal.message.replace(
+        missing = f"no credentials for {url}: set {' and '.join(_SPACES_KEYS)}"
+        url = f"s3://{bucket}"
+    location = open_location(url, environment, metadata_allowed=metadata_allowed, must_exist=True)
+    credentials_error = getattr(location, "refusal", None)
+    if isinstance(credentials_error, Unauthenticated):
+        message = missing or credentials_error.message.replace(
             METADATA_SETTING, "snapshot.metadataCredentials"
         )
         location.refusal = Unauthenticated(message)  # type: ignore[attr-defined]
@@ -109,9 +111,9 @@ def _open(text: str, environment: Mapping[str, str], *, metadata_allowed: bool) 
 
 
 def _spaces_environment(region: str, environment: Mapping[str, str]) -> Mapping[str, str]:
-    """Return the variables for S3 that mean a region of Spaces.
+    """Return the AWS environment variables that address a region of DigitalOcean Spaces.
 
-    An endpoint in the environment comes first. Spaces accepts signatures for any region.
+    An endpoint that is already set takes precedence. Spaces accepts signatures for any region.
     """
     access_key, secret_key = (environment.get(name, "") for name in _SPACES_KEYS)
     changed = {

@@ -17,23 +17,23 @@ _FIRST_WITH_ETCDUTL: Final = Version(3, 5)
 
 
 def find_restore_program(etcd: Path, explicit: Path | None) -> tuple[Path, Version]:
-    """Return the program that restores backups for an etcd, and its version; see `RestoreTool`."""
-    wanted = read_version(etcd)
-    name = "etcdutl" if wanted >= _FIRST_WITH_ETCDUTL else "etcdctl"
-    others: list[str] = []
+    """Find the `etcdutl` or `etcdctl` that matches an etcd binary, and its version."""
+    etcd_version = read_version(etcd)
+    name = "etcdutl" if etcd_version >= _FIRST_WITH_ETCDUTL else "etcdctl"
+    mismatches: list[str] = []
     for program in [explicit] if explicit is not None else _candidates(etcd, name):
         try:
             version = read_version(program)
         except Invalid as error:
-            others.append(error.message)
+            mismatches.append(error.message)
             continue
-        if version.line == wanted.line:
+        if version.line == etcd_version.line:
             return program, version
-        others.append(f"{program} is version {version}")
+        mismatches.append(f"{program} is version {version}")
     raise Invalid(
-        f"etcd {wanted} needs {name} {wanted.line} to restore backups: "
-        + ("; ".join(others) or f"there is no {name} next to {etcd} or in PATH"),
-        hint=f"install {name} from {RELEASES}/tag/v{wanted} next to {etcd}",
+        f"etcd {etcd_version} needs {name} {etcd_version.line} to restore backups: "
+        + ("; ".join(mismatches) or f"there is no {name} next to {etcd} or in PATH"),
+        hint=f"install {name} from {RELEASES}/tag/v{etcd_version} next to {etcd}",
     )
 
 
@@ -42,13 +42,13 @@ def _renamed(etcd: Path, name: str) -> Path:
 
 
 def _candidates(etcd: Path, name: str) -> Iterator[Path]:
-    """Name the existing programs next to an etcd, also behind a link, and in PATH."""
-    found = Path(shutil.which(etcd) or etcd)
-    places = [
-        place
-        for program in (found, found.resolve())
+    """Yield the programs with a name that exist next to etcd, next to its link target, or in PATH."""
+    located = Path(shutil.which(etcd) or etcd)
+    paths = [
+        path
+        for program in (located, located.resolve())
         # Versions in one directory have names such as etcd-3.6 and etcdutl-3.6.
-        for place in (program.with_name(name), _renamed(program, name))
+        for path in (program.with_name(name), _renamed(program, name))
     ]
-    places.append(Path(shutil.which(name) or ""))
-    yield from dict.fromkeys(place for place in places if place.is_file())
+    paths.append(Path(shutil.which(name) or ""))
+    yield from dict.fromkeys(path for path in paths if path.is_file())

@@ -22,7 +22,7 @@ async def read_database(
     backup: Backup,
     load_keys: Callable[[], DecryptionKeys | None],
 ) -> AsyncGenerator[bytes, None]:
-    """Read the file with its trailer, which must not be used before the end of the stream.
+    """Stream a backup's database and trailer. The bytes are verified only when the stream ends.
 
     Raises `Damaged`, `Denied` without the right key, and `NotFound` if the backup was deleted.
     """

@@ -1,8 +1,8 @@
-"""Restores a database file into a new data directory, by etcd's own program.
+"""Restores a snapshot into a new data directory with etcd's own tool.
 
-From etcd 3.5 on that is `etcdutl`, before it was `etcdctl`. Its minor version must be that of the
-etcd that will run: etcd 3.7 does not start with what etcdctl 3.4 restored, because that leaves
-former members in the database, and from 3.6 on etcd refuses the data of a newer version.
+The tool is `etcdutl`, or before etcd 3.5 `etcdctl`. It must have the minor version of the etcd that
+will run: etcd 3.7 does not start on a restore by etcdctl 3.4, which leaves former members in the
+database, and from 3.6 on etcd rejects the data of a newer version.
 """
 
 from __future__ import annotations
@@ -37,32 +37,32 @@ if TYPE_CHECKING:
 RESTORE_S_MAX: Final = 3600.0
 PARTIAL: Final = ".restoring"
 _REASON_LENGTH_MAX: Final = 500
-_REASONS: Final = ("Error: ", "panic: ", "unexpected fault")
-_WRONG_FLAGS: Final = ("initial-cluster", "initial cluster", "URL", "url")
-# The first patch releases that can raise the revision; all minor versions from 3.6 on can.
-_RAISING: Final = {"3.4": 28, "3.5": 10}
+_ERROR_PREFIXES: Final = ("Error: ", "panic: ", "unexpected fault")
+_FLAG_ERROR_MARKERS: Final = ("initial-cluster", "initial cluster", "URL", "url")
+# The first patch releases with `--bump-revision`. All releases from 3.6 on have it.
+_FIRST_PATCH_WITH_BUMP: Final = {"3.4": 28, "3.5": 10}
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreTool:
-    """One `etcdutl` or `etcdctl`."""
+    """An `etcdutl` or `etcdctl` binary that runs `snapshot restore`."""
 
     program: Path
     version: Version
 
     @classmethod
     def find(cls, etcd: Path, explicit: Path | None = None) -> Self:
-        """Find the program for an etcd: `explicit`, or next to the etcd, or in PATH.
+        """Find the restore tool for an etcd binary: `explicit`, next to etcd, or in PATH.
 
-        Runs the programs to get their versions: call it in a thread. Raises `Invalid` that says
-        what to install.
+        Blocks, because it runs the candidates for their versions. Raises `Invalid`, saying what to
+        install.
         """
         return cls(*find_restore_program(etcd, explicit))
 
     @property
     def raises_revision(self) -> bool:
-        """Whether `raise_revision_by` is supported. All members must use the same number."""
-        return self.version.patch >= _RAISING.get(self.version.line, 0)
+        """Whether the tool supports `--bump-revision`."""
+        return self.version.patch >= _FIRST_PATCH_WITH_BUMP.get(self.version.line, 0)
 
     async def restore(  # noqa: PLR0913 - the flags of etcd's program
         self,
@@ -129,21 +129,25 @@ class RestoreTool:
                     process.kill()
                 await process.wait()
         if process.returncode:
-            raise self._failed(output.decode(errors="replace").splitlines(), process.returncode)
+            raise self._error_from_output(
+                output.decode(errors="replace").splitlines(), process.returncode
+            )
 
-    def _failed(self, lines: Sequence[str], status: int) -> DecubeError:
-        """Return the error for the output of a failed restore."""
+    def _error_from_output(self, lines: Sequence[str], status: int) -> DecubeError:
+        """Convert the output of a failed restore to an error."""
         # A panic, which damage causes, has its reason in the first line.
-        said = [line.removeprefix("Error: ") for line in lines if line.startswith(_REASONS)]
-        reason = said[0][:_REASON_LENGTH_MAX] if said else f"it ended with status {status}"
-        text = f"{self.program.name} {self.version} cannot restore the backup: {reason}"
+        errors = [
+            line.removeprefix("Error: ") for line in lines if line.startswith(_ERROR_PREFIXES)
+        ]
+        reason = errors[0][:_REASON_LENGTH_MAX] if errors else f"it ended with status {status}"
+        message = f"{self.program.name} {self.version} cannot restore the backup: {reason}"
         if "no space left" in reason:
-            return Exhausted(text, reason="no_room")
-        if any(word in reason for word in _WRONG_FLAGS):
-            return Invalid(text)
+            return Exhausted(message, reason="no_room")
+        if any(word in reason for word in _FLAG_ERROR_MARKERS):
+            return Invalid(message)
         if status < 0:
-            return Unavailable(text)
-        return Damaged(text)
+            return Unavailable(message)
+        return Damaged(message)
 
 
 def _prepare(database: Path, to: Path, partial: Path) -> None:
@@ -157,6 +161,6 @@ def _prepare(database: Path, to: Path, partial: Path) -> None:
 
 
 def _finish(partial: Path, to: Path) -> None:
-    """Rename a complete directory, durably. An empty directory is replaced."""
+    """Durably rename the restored directory to its final name, replacing an empty one."""
     partial.rename(to)
     sync_directory(to.parent)

@@ -1,4 +1,4 @@
-"""Which backups are deleted, and how much a restore raises the revision: pure rules."""
+"""Pure rules for backups: retention, and the revision bump of a restore."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ REVISIONS_MIN: Final = 1_000_000_000
 REVISIONS_PER_S: Final = 10_000
 
 
-def revision_raise(backup: Backup, now: datetime) -> int:
-    """Return by how much a restore raises the revision.
+def revision_bump(backup: Backup, now: datetime) -> int:
+    """Return the `--bump-revision` for restoring a backup now.
 
-    Clients have seen the revisions after the backup. The restored cluster must not use them again
-    for other writes, so it starts above them: a thousand million, and ten thousand for each second
-    since the backup, which is more than etcd can write. So a second restore of the same backup also
-    starts above the first one. All members must use the same number: calculate it once.
+    Clients have seen revisions after the backup, which the restored cluster must not reuse. The
+    bump is a billion, plus ten thousand for each second since the backup, which is more than etcd
+    can write. So a second restore of the same backup also starts above the first. All members must
+    use the same value: compute it once.
     """
     age_s = max(0.0, (now - backup.created_at).total_seconds())
     return REVISIONS_MIN + int(age_s) * REVISIONS_PER_S
@@ -40,17 +40,17 @@ def expired(
     clusters: dict[str, list[Backup]] = defaultdict(list)
     for backup in backups:
         clusters[backup.cluster_id].append(backup)
-    found: list[Backup] = []
-    for members in clusters.values():
-        by_time = sorted(members, key=lambda backup: backup.created_at, reverse=True)
-        by_revision = sorted(members, key=lambda backup: backup.revision, reverse=True)
+    expired_backups: list[Backup] = []
+    for of_cluster in clusters.values():
+        by_time = sorted(of_cluster, key=lambda backup: backup.created_at, reverse=True)
+        by_revision = sorted(of_cluster, key=lambda backup: backup.revision, reverse=True)
         verified = [backup for backup in by_time if backup.verified]
         kept = {backup.id for backup in (by_time[0], by_revision[0], *verified[:1])}
-        new = {backup.id for order in (by_time, by_revision) for backup in order[:count]}
-        found += [
+        recent = {backup.id for order in (by_time, by_revision) for backup in order[:count]}
+        expired_backups += [
             backup
             for backup in by_time
             if backup.id not in kept
-            and (backup.id not in new or 0 < age_s < (now - backup.created_at).total_seconds())
+            and (backup.id not in recent or 0 < age_s < (now - backup.created_at).total_seconds())
         ]
-    return found
+    return expired_backups

@@ -1,4 +1,4 @@
-"""Creates backups on a schedule, on the machine whose member leads."""
+"""Creates, verifies and prunes backups periodically, on the leader's machine."""
 
 from __future__ import annotations
 
@@ -15,51 +15,52 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from decube.parts.etcd_clusters.backups.manifest import Backup
-    from decube.parts.etcd_clusters.backups.service import Backups
+    from decube.parts.etcd_clusters.backups.service import BackupService
     from decube.parts.etcd_clusters.backups.settings import BackupSettings
     from decube.parts.etcd_clusters.context import ManagerContext
 
-# Gets the bytes that are done, and their expected total.
+# Called with the bytes transferred so far, and the expected total.
 Progress: TypeAlias = "Callable[[int, int], None]"
 _RETRY_S_MAX: Final = 60.0
-# A trial costs as much as a restore.
-_TRIAL_RETRY_S: Final = 3600.0
+# A test restore costs as much as a real one.
+_VERIFY_RETRY_S: Final = 3600.0
 # A new cluster gets its first backup soon.
 _STARTING_S: Final = 2.0
 _log = structlog.get_logger("decube.cluster")
 
 
 class BackupSchedule:
-    """The backups of one manager.
+    """Creates a manager's backups, on a schedule and on request.
 
-    `last` is the newest that it created or found, and `last_verified` the newest that was restored
-    as a trial.
+    `last` is the newest known backup, and `last_verified` the newest that passed a test restore.
     """
 
-    def __init__(self, context: ManagerContext, backups: Backups, settings: BackupSettings) -> None:
+    def __init__(
+        self, context: ManagerContext, backups: BackupService, settings: BackupSettings
+    ) -> None:
         self._context = context
         self.backups = backups
         self._interval_s = settings.interval.seconds
         self._verify_interval_s = settings.verify_interval.seconds
-        self._look_again_s = context.clock.monotonic_s()
-        self._creating = asyncio.Lock()
+        self._next_verify_check_s = context.clock.monotonic_s()
+        self._create_lock = asyncio.Lock()
         self.last: Backup | None = None
         self.last_verified: Backup | None = None
         self.problem = ""
 
     async def run(self) -> None:
-        """Create, verify and delete backups while this member leads, until cancelled."""
+        """Create, verify and prune backups while the local member is the leader, until cancelled."""
         if not self._interval_s:
             return
         while True:
             delay_s = self._interval_s
             try:
-                leads = await self._leads()
-                if leads is None:
+                is_leader = await self._is_leader()
+                if is_leader is None:
                     delay_s = min(delay_s, _STARTING_S)
-                if leads:
+                if is_leader:
                     await self.create(only_if_changed=True)
-                    # First: a trial can fail each time, and the disk must not fill up.
+                    # Prune first: verification can fail every time, and the disk must not fill up.
                     await self.backups.prune()
                     await self._verify_if_due()
                 self.problem = ""
@@ -70,10 +71,10 @@ class BackupSchedule:
                 delay_s = min(delay_s, _RETRY_S_MAX)
             await self._context.clock.sleep(delay_s)
 
-    async def _leads(self) -> bool | None:
-        """Return whether this member leads, None while its etcd does not answer."""
+    async def _is_leader(self) -> bool | None:
+        """Return whether the local member is the leader, None while it does not respond."""
         try:
-            status = await self._context.members.status(self._context.options.local_url)
+            status = await self._context.etcd.status(self._context.options.local_url)
         except DecubeError:
             return None
         return status.leader == status.header.member_id
@@ -85,14 +86,14 @@ class BackupSchedule:
         report: Progress = lambda _done, _total: None,
         url: str = "",
     ) -> Backup:
-        """Back up this member's data, also without a majority. `report` gets its bytes so far.
+        """Back up the local member, or the etcd at `url`. Needs no quorum.
 
-        `url` is another etcd that has the data.
+        `report` is called with the progress.
         """
         context = self._context
         url = url or context.options.local_url
-        async with self._creating:
-            status = await context.members.status(url)
+        async with self._create_lock:
+            status = await context.etcd.status(url)
             header = status.header
             if only_if_changed:
                 last = self.last or await self.backups.newest()
@@ -101,7 +102,7 @@ class BackupSchedule:
                     self.last = last
                     return last
             self.last = await self.backups.create(
-                _reported(context.members.snapshot(url), status.db_size, report),
+                _with_progress(context.etcd.snapshot(url), status.db_size, report),
                 revision=header.revision,
                 cluster_id=f"{header.cluster_id:x}",
                 etcd_version=status.version,
@@ -110,16 +111,18 @@ class BackupSchedule:
         return self.last
 
     async def _verify_if_due(self) -> None:
-        """Restore the newest backup as a trial, unless that was done within the interval.
+        """Test-restore the newest backup, unless one was verified within the interval.
 
-        A new cluster does it at once, which shows whether this machine can restore backups.
+        A new cluster does so at once, which shows whether this machine can restore backups.
         """
         clock = self._context.clock
-        if not self._verify_interval_s or clock.monotonic_s() < self._look_again_s:
+        if not self._verify_interval_s or clock.monotonic_s() < self._next_verify_check_s:
             return
-        self._look_again_s = clock.monotonic_s() + min(self._verify_interval_s, _TRIAL_RETRY_S)
-        known = await self.backups.list()
-        self.last_verified = next((backup for backup in known if backup.verified), None)
+        self._next_verify_check_s = clock.monotonic_s() + min(
+            self._verify_interval_s, _VERIFY_RETRY_S
+        )
+        backups = await self.backups.list()
+        self.last_verified = next((backup for backup in backups if backup.verified), None)
         due_at = clock.now() - timedelta(seconds=self._verify_interval_s)
         if self.last_verified is not None and self.last_verified.created_at > due_at:
             return
@@ -130,7 +133,7 @@ class BackupSchedule:
             self.last_verified = newest
 
 
-async def _reported(
+async def _with_progress(
     pieces: AsyncIterator[bytes], total: int, report: Progress
 ) -> AsyncIterator[bytes]:
     done = 0

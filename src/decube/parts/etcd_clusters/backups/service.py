@@ -1,8 +1,7 @@
-"""The backups of one cluster: create, list, fetch, verify and delete them.
+"""Creates, lists, fetches, verifies and prunes the backups of one cluster.
 
-Any member can read them; only the leader creates and deletes them. An error of the location is
-always raised: it never looks like a location without backups, because that would start an empty
-cluster.
+Any member can read backups; only the leader creates and deletes them. Storage errors are always
+raised and never look like an empty location, because that would bootstrap an empty cluster.
 """
 
 from __future__ import annotations
@@ -41,7 +40,8 @@ if TYPE_CHECKING:
 
 VERIFIED: Final = "verified.json"
 """The object in a backup's folder that records a successful trial restore."""
-# Chunks without a manifest that do not change any more. An upload can pause for long.
+# Chunks without a manifest are deleted after this long without change. An upload can stall for a
+# long time.
 ABANDONED_AFTER_S: Final = 6 * 3600.0
 ABANDONED_LOCALLY_AFTER_S: Final = 600.0
 TRIAL: Final = "trial-restore"
@@ -52,7 +52,7 @@ _log = structlog.get_logger("decube.backups")
 
 @dataclass(frozen=True, slots=True)
 class BackupStore:
-    """Where backups are. A directory must exist, unless it is the manager's own."""
+    """The storage of a cluster's backups. A directory must exist, unless it is the manager's own."""
 
     index: ManifestIndex[BackupManifest]
     is_own: bool = False
@@ -61,7 +61,7 @@ class BackupStore:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupOptions:
-    """How backups are stored and kept. `scratch` is the directory of trial restores."""
+    """The compression, encryption and retention of backups. `scratch` is for test restores."""
 
     scratch: Path
     compression: Compression = "zstd"
@@ -73,8 +73,8 @@ class BackupOptions:
     ids: Ids = field(default_factory=RandomIds)
 
 
-class Backups:
-    """The backups of one cluster."""
+class BackupService:
+    """Creates, lists, fetches, verifies and prunes the backups of one cluster."""
 
     def __init__(self, store: BackupStore, options: BackupOptions) -> None:
         self._index = store.index
@@ -84,12 +84,12 @@ class Backups:
         abandoned_after_s = ABANDONED_LOCALLY_AFTER_S if store.is_own else ABANDONED_AFTER_S
         self._unfinished = UnfinishedChunks(store.index, options.clock, abandoned_after_s)
         self._in_use: Counter[str] = Counter()
-        self._trial = asyncio.Lock()
+        self._verify_lock = asyncio.Lock()
 
     async def create(
         self, database: AsyncIterator[bytes], *, revision: int, cluster_id: str, etcd_version: str
     ) -> Backup:
-        """Store a database as etcd's Snapshot call sends it.
+        """Store the stream of etcd's `Snapshot` RPC as a new backup.
 
         Raises `Unavailable` for a stream that is cut off or damaged, and what the location raises.
         After an error there is no backup.
@@ -118,11 +118,11 @@ class Backups:
         Damaged ones are logged and left out, unless there is no other. Raises what the location
         raises, such as `Unavailable`.
         """
-        found = await self._own()
+        backups = await self._native_backups()
         e2d = await self._e2d.find() if self._e2d is not None else None
-        if not found and e2d is None:
+        if not backups and e2d is None:
             await self._check_newest()
-        return [*found, *([e2d] if e2d is not None else [])]
+        return [*backups, *([e2d] if e2d is not None else [])]
 
     async def newest(self) -> Backup | None:
         """Return the newest complete backup; e2d's snapshot file if that is all there is.
@@ -130,11 +130,11 @@ class Backups:
         Raises `Damaged` and `Unimplemented` if the newest cannot be read, because an older one
         would silently lose the writes since, and what the location raises.
         """
-        found = await self._own()
+        backups = await self._native_backups()
         await self._check_newest()
-        if found:
+        if backups:
             # The revisions of a cluster only grow, but a clock can be wrong.
-            cluster = [backup for backup in found if backup.cluster_id == found[0].cluster_id]
+            cluster = [backup for backup in backups if backup.cluster_id == backups[0].cluster_id]
             return max(cluster, key=lambda backup: backup.revision)
         return await self._e2d.find() if self._e2d is not None else None
 
@@ -156,7 +156,7 @@ class Backups:
         and `RestoreTool.restore` raise.
         """
         scratch = self._options.scratch / TRIAL
-        async with self._trial:
+        async with self._verify_lock:
             try:
                 # A manager that was killed leaves it.
                 await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
@@ -174,7 +174,7 @@ class Backups:
         if backup.id != E2D_ID:
             record = {"verified_at": rfc3339(self._options.clock.now()), "tool": str(tool.version)}
             content = msgspec.json.encode(record) + b"\n"
-            await self._index.location.write(self._verified_key(backup.id), _once(content))
+            await self._index.location.write(self._verified_key(backup.id), _single_chunk(content))
         _log.info("a backup was verified", id=backup.id, tool=str(tool.version))
 
     async def prune(self) -> int:
@@ -183,10 +183,10 @@ class Backups:
         Backups that this process is reading stay until the next call.
         """
         options = self._options
-        found = await self._own()
+        backups = await self._native_backups()
         removed = len(await self._unfinished.remove_abandoned(lambda: set(self._in_use)))
         for backup in expired(
-            found,
+            backups,
             options.clock.now(),
             count=options.retention_count,
             age_s=options.retention_age_s,
@@ -196,20 +196,20 @@ class Backups:
                 removed += 1
         return removed
 
-    async def _own(self) -> Sequence[Backup]:
-        """Read all readable manifests, newest first."""
+    async def _native_backups(self) -> Sequence[Backup]:
+        """Return the backups with a readable manifest, newest first, without e2d's file."""
         await self._check_location()
         manifests = await self._index.all()
         if not manifests:
             return []
-        stored = {found.key for found in await self._index.location.list_objects(self._index.root)}
+        stored = {entry.key for entry in await self._index.location.list_objects(self._index.root)}
         return [
             self._backup(manifest, verified=self._verified_key(manifest.id) in stored)
             for manifest in manifests
         ]
 
     async def _check_newest(self) -> None:
-        """Raise the error of the newest manifest if it cannot be read."""
+        """Raise an error if the manifest of the newest backup is unreadable."""
         newest = await self._index.newest()
         if (error := newest.unreadable) is None:
             return
@@ -275,7 +275,7 @@ class Backups:
 
     @contextmanager
     def _using(self, backup_id: str) -> Iterator[None]:
-        """Prevent this process from deleting a backup."""
+        """Protect a backup from pruning by this process while it is in use."""
         self._in_use[backup_id] += 1
         try:
             yield
@@ -285,12 +285,12 @@ class Backups:
 
 
 def _remove_partial(file: Path) -> None:
-    """Remove the parts of a file that a killed manager was writing."""
+    """Delete the partial files of a download that a killed manager left behind."""
     if file.parent.is_dir():
-        for left in file.parent.iterdir():
-            if left.name.startswith(f"{file.name}{PARTIAL}"):
-                left.unlink(missing_ok=True)
+        for sibling in file.parent.iterdir():
+            if sibling.name.startswith(f"{file.name}{PARTIAL}"):
+                sibling.unlink(missing_ok=True)
 
 
-async def _once(content: bytes) -> AsyncIterator[bytes]:
+async def _single_chunk(content: bytes) -> AsyncIterator[bytes]:
     yield content

@@ -1,4 +1,4 @@
-"""Section `snapshot` of a cluster's configuration file. The keys of e2d load unchanged."""
+"""The section `snapshot` of `cluster.yaml`. e2d's keys load unchanged."""
 
 from __future__ import annotations
 

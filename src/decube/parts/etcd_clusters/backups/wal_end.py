@@ -1,6 +1,6 @@
-"""Marks the last entries of a member's write-ahead log as committed.
+"""Marks all entries in a copy of a member's write-ahead log (WAL) as committed.
 
-A member learns only with the next message that a majority has its last entries, and it writes that
+A member learns only with the next message that a quorum has its last entries, and persists that
 late. So after a crash, its log has acknowledged writes that it does not count as committed. When it
 is the only member that is left, they must not be dropped. A write that was never acknowledged can
 also appear then, as after any other timeout.
@@ -10,8 +10,8 @@ The log is a sequence of frames, aligned to 8 bytes. After the last one there ar
     8 bytes  length of the record; if it is padded, also 0x80 + padding in the highest byte
     record   protobuf: 1 type, 2 CRC-32C of all data of the log up to here, 3 data
 
-An entry has its term in field 2 and its index in field 3. The state has term, vote and commit index
-in the fields 1 to 3.
+An entry has its term in field 2 and its index in field 3. The `HardState` has term, vote and commit
+index in the fields 1 to 3.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _VARINT, _BYTES = 0, 2
 
 
 class _Record(NamedTuple):
-    """A record, and the places of its frame."""
+    """A WAL record, with the start and end offsets of its frame."""
 
     kind: int
     crc: int
@@ -41,8 +41,8 @@ class _Record(NamedTuple):
     end: int
 
 
-class _End(NamedTuple):
-    """What the end of a log says."""
+class _WalTail(NamedTuple):
+    """The Raft term and vote at the end of a WAL, and the index of its last entry."""
 
     term: int = 0
     vote: int = 0
@@ -50,23 +50,23 @@ class _End(NamedTuple):
 
 
 def commit_all(directory: Path) -> int:
-    """Commit all entries in a copied log, and return the last index. Raises `Damaged`."""
+    """Append a `HardState` that commits the last WAL entry, and return its index. Raises `Damaged`."""
     files = sorted(directory.glob("*.wal"))
     if not files:
         raise Damaged(f"there is no log in {directory}")
     records = _read(files[-1])
     torn = 0
-    if len(records) > 1 and not _is_whole(records[-1], records[-2].crc):
-        # The crash interrupted it, and etcd would drop it too.
+    if len(records) > 1 and not _has_valid_crc(records[-1], records[-2].crc):
+        # A torn write, which etcd would drop too.
         last = records.pop()
         torn = last.end - last.start
     if not records:
         raise Damaged(f"the log {files[-1]} cannot be read")
-    end = _end_of(records)
+    end = _tail_of(records)
     for file in reversed(files[:-1]):
         if end.last:
             break
-        end = end._replace(last=_end_of(_read(file)).last)
+        end = end._replace(last=_tail_of(_read(file)).last)
     if end.last:
         state = b"".join(
             bytes([number << 3]) + _varint(value)
@@ -80,69 +80,71 @@ def commit_all(directory: Path) -> int:
 
 
 def _read(file: Path) -> list[_Record]:
-    """Return the records of a file."""
+    """Return the records of a WAL file."""
     with file.open("rb") as log, mmap.mmap(log.fileno(), 0, prot=mmap.PROT_READ) as content:
         return list(_records(content))
 
 
 def _records(content: mmap.mmap) -> Iterator[_Record]:
-    """Yield the records up to the zeros, or to a cut one."""
-    at = 0
-    while length := int.from_bytes(content[at : at + 8], "little"):
+    """Yield the records of a WAL file, up to the zero padding or a truncated frame."""
+    offset = 0
+    while length := int.from_bytes(content[offset : offset + 8], "little"):
         size = length & _LENGTH_MASK
         padding = (length >> 56) & 0x7 if length >> 63 else 0
-        start, end = at + 8, at + 8 + size
+        start, end = offset + 8, offset + 8 + size
         if end + padding > len(content):
             return
         fields = dict(_fields(content[start:end]))
         data = fields.get(3, b"")
         data = data if isinstance(data, bytes) else b""
-        yield _Record(_number(fields, 1), _number(fields, 2), data, at, end + padding)
-        at = end + padding
+        yield _Record(_int_field(fields, 1), _int_field(fields, 2), data, offset, end + padding)
+        offset = end + padding
 
 
-def _end_of(records: Iterable[_Record]) -> _End:
-    end = _End()
+def _tail_of(records: Iterable[_Record]) -> _WalTail:
+    end = _WalTail()
     for record in records:
         if record.kind == _STATE:
             fields = dict(_fields(record.data))
-            end = end._replace(term=_number(fields, 1), vote=_number(fields, 2))
+            end = end._replace(term=_int_field(fields, 1), vote=_int_field(fields, 2))
         elif record.kind == _ENTRY:
             fields = dict(_fields(record.data))
-            end = end._replace(term=max(end.term, _number(fields, 2)), last=_number(fields, 3))
+            end = end._replace(
+                term=max(end.term, _int_field(fields, 2)), last=_int_field(fields, 3)
+            )
     return end
 
 
-def _number(fields: dict[int, int | bytes], number: int) -> int:
+def _int_field(fields: dict[int, int | bytes], number: int) -> int:
     value = fields.get(number, 0)
     return value if isinstance(value, int) else 0
 
 
 def _fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Yield the fields of a message of protobuf. An unknown kind ends it."""
-    at = 0
-    while at < len(message):
-        tag, at = _read_varint(message, at)
+    """Yield the field numbers and values of a protobuf message, up to an unknown wire type."""
+    offset = 0
+    while offset < len(message):
+        tag, offset = _read_varint(message, offset)
         if tag & 7 == _VARINT:
-            value, at = _read_varint(message, at)
+            value, offset = _read_varint(message, offset)
             yield tag >> 3, value
         elif tag & 7 == _BYTES:
-            size, at = _read_varint(message, at)
-            yield tag >> 3, message[at : at + size]
-            at += size
+            size, offset = _read_varint(message, offset)
+            yield tag >> 3, message[offset : offset + size]
+            offset += size
         else:
             return
 
 
-def _read_varint(message: bytes, at: int) -> tuple[int, int]:
+def _read_varint(message: bytes, offset: int) -> tuple[int, int]:
     value = shift = 0
-    while at < len(message):
-        byte = message[at]
+    while offset < len(message):
+        byte = message[offset]
         value |= (byte & 0x7F) << shift
-        shift, at = shift + 7, at + 1
+        shift, offset = shift + 7, offset + 1
         if not byte & 0x80:
             break
-    return value, at
+    return value, offset
 
 
 def _varint(value: int) -> bytes:
@@ -160,11 +162,11 @@ def _frame(kind: int, crc: int, data: bytes) -> bytes:
     return length.to_bytes(8, "little") + record + bytes(padding)
 
 
-def _is_whole(record: _Record, crc: int) -> bool:
+def _has_valid_crc(record: _Record, crc: int) -> bool:
     return not record.data or _crc32c(crc, record.data) == record.crc
 
 
-def _table() -> Iterator[int]:
+def _crc32c_table() -> Iterator[int]:
     for byte in range(256):
         value = byte
         for _ in range(8):
@@ -173,7 +175,7 @@ def _table() -> Iterator[int]:
 
 
 def _crc32c(crc: int, data: bytes) -> int:
-    table = list(_table())
+    table = list(_crc32c_table())
     crc ^= 0xFFFFFFFF
     for byte in data:
         crc = table[(crc ^ byte) & 0xFF] ^ crc >> 8

@@ -1,1 +1,1 @@
-"""Changes that administrators order: checked first, then applied."""
+"""Changes that an administrator requests: validated first, then applied."""

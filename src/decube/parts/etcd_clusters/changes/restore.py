@@ -1,82 +1,88 @@
-"""The restore by command: what it would lose, and the order that starts it."""
+"""`decube cluster restore`: checks which data a restore would destroy, and issues the order."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Conflict, Invalid, NotFound
-from decube.parts.etcd_clusters.card import Order
+from decube.parts.etcd_clusters.card import RestoreOrder
 from decube.parts.etcd_clusters.founding.absent_data import with_absent_data
 from decube.parts.etcd_clusters.founding.orders import replaced_clusters
-from decube.parts.etcd_clusters.types import Planned
+from decube.parts.etcd_clusters.types import ChangePlan
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.parts.etcd_clusters.backups.manifest import Backup
-    from decube.parts.etcd_clusters.backups.service import Backups
-    from decube.parts.etcd_clusters.card import Card
+    from decube.parts.etcd_clusters.backups.service import BackupService
+    from decube.parts.etcd_clusters.card import MemberMetadata
     from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.founding.orders import Orders
-    from decube.parts.etcd_clusters.founding.restoring import Restoring
-    from decube.parts.etcd_clusters.types import Restore
+    from decube.parts.etcd_clusters.founding.orders import RestoreOrders
+    from decube.parts.etcd_clusters.founding.restoring import BackupRestorer
+    from decube.parts.etcd_clusters.types import RestoreRequest
 
 
-class Restores:
-    """Gives orders to restore the cluster of one machine."""
+class RestoreCommand:
+    """Handles restore requests by issuing a `RestoreOrder` on this machine."""
 
     def __init__(
-        self, context: ManagerContext, backups: Backups, restoring: Restoring, orders: Orders
+        self,
+        context: ManagerContext,
+        backups: BackupService,
+        restorer: BackupRestorer,
+        orders: RestoreOrders,
     ) -> None:
         self._context = context
         self._backups = backups
-        self._restoring = restoring
+        self._restorer = restorer
         self._orders = orders
 
-    async def restore(self, request: Restore) -> Planned:
+    async def restore(self, request: RestoreRequest) -> ChangePlan:
         """Restore a backup, or start without data. Raises `Conflict` if data would be lost."""
         if request.empty and request.snapshot:
             raise Invalid("give either a snapshot or --empty", field="snapshot")
         machines = self._context.machines
-        cards = [machines.card, *machines.alive()]
-        remembered = self._context.memory.now.with_data
-        away = with_absent_data(machines.card, machines.others(), remembered)
-        begun = self._orders.pending()
-        if begun is not None and request.snapshot in ("", begun.backup) and not request.empty:
-            return self._follow(request, begun)
+        peers = [machines.metadata, *machines.alive()]
+        remembered = self._context.state_file.current.with_data
+        absent = with_absent_data(machines.metadata, machines.others(), remembered)
+        pending = self._orders.pending()
+        if pending is not None and request.snapshot in ("", pending.backup) and not request.empty:
+            return self._follow(request, pending)
         backup = None if request.empty else await self._backup(request.snapshot)
-        owners = sorted(card.name for card in cards if card.has_data)
-        missing = max(machines.wanted_size(0) - len(cards), machines.missing() or 0)
-        loses = _loss([*owners, *sorted(card.name for card in away)], missing, backup)
+        owners = sorted(peer.name for peer in peers if peer.has_data)
+        missing = max(machines.desired_size(0) - len(peers), machines.missing() or 0)
+        loses = _describe_data_loss(
+            [*owners, *sorted(peer.name for peer in absent)], missing, backup
+        )
         if loses and not request.replace_data:
             raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
-        order = self._order(backup, cards, away)
+        order = self._order(backup, peers, absent)
         if not request.dry_run:
             # Everything that can fail comes before the first etcd stops.
             if backup is None:
                 await self._backups.create_directory()
             else:
-                await self._restoring.source(backup)
+                await self._restorer.source(backup)
             self._orders.give(order)
-        return Planned(steps=self._steps(owners, backup), done=not request.dry_run, loses=loses)
+        return ChangePlan(steps=self._steps(owners, backup), done=not request.dry_run, loses=loses)
 
-    def _follow(self, request: Restore, begun: Order) -> Planned:
-        """Set this machine's data aside for a restore that began on another one."""
+    def _follow(self, request: RestoreRequest, pending: RestoreOrder) -> ChangePlan:
+        """Join a restore that was ordered on another machine, setting the local data aside."""
         steps = (
             "etcd stops on this machine, and its data is set aside",
-            f"it joins the cluster that {begun.machine} founds again",
+            f"it joins the cluster that {pending.machine} bootstraps again",
         )
-        loses = f"replace the data of this machine by the restore that {begun.machine} began"
+        loses = f"replace the data of this machine by the restore that {pending.machine} began"
         if not request.replace_data:
             raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
         if not request.dry_run:
-            self._orders.follow(begun)
-        return Planned(steps=steps, done=not request.dry_run, loses=loses)
+            self._orders.follow(pending)
+        return ChangePlan(steps=steps, done=not request.dry_run, loses=loses)
 
     async def _backup(self, backup_id: str) -> Backup:
-        """Return the wanted backup, or the newest."""
+        """Return the backup with an id, or without an id the newest. Raises `NotFound`."""
         if backup_id:
-            return await self._restoring.find(backup_id)
+            return await self._restorer.find(backup_id)
         newest = await self._backups.newest()
         if newest is None:
             raise NotFound(
@@ -85,15 +91,20 @@ class Restores:
             )
         return newest
 
-    def _order(self, backup: Backup | None, cards: Sequence[Card], away: Sequence[Card]) -> Order:
-        starting = [card.name for card in cards if card.has_data and not card.cluster_id]
+    def _order(
+        self,
+        backup: Backup | None,
+        peers: Sequence[MemberMetadata],
+        absent: Sequence[MemberMetadata],
+    ) -> RestoreOrder:
+        starting = [peer.name for peer in peers if peer.has_data and not peer.cluster_id]
         others = [name for name in starting if name != self._context.options.member.name]
         if others:
             raise Conflict(f"{', '.join(others)} is starting: try again in a moment")
-        replaces = replaced_clusters(cards) | {card.cluster_id for card in (*cards, *away)}
+        replaces = replaced_clusters(peers) | {peer.cluster_id for peer in (*peers, *absent)}
         if backup is not None and backup.cluster_id:
             replaces.add(int(backup.cluster_id, 16))
-        return Order(
+        return RestoreOrder(
             given_at=self._context.clock.now(),
             machine=self._context.options.member.name,
             backup=backup.id if backup is not None else "",
@@ -114,11 +125,15 @@ class Restores:
                 "gossip is not encrypted"
             )
         content = f"with the backup {backup.id}" if backup is not None else "without data"
-        return (*steps, f"{own} founds the cluster again, {content}", "the other machines join it")
+        return (
+            *steps,
+            f"{own} bootstraps the cluster again, {content}",
+            "the other machines join it",
+        )
 
 
-def _loss(owners: Sequence[str], missing: int, backup: Backup | None) -> str:
-    """Return what a restore replaces; empty if all machines are there and have no data."""
+def _describe_data_loss(owners: Sequence[str], missing: int, backup: Backup | None) -> str:
+    """Describe the data that a restore replaces, "" if all machines are reachable and empty."""
     state = f"the state of {backup.created_at:%F %T} UTC" if backup is not None else "nothing"
     if owners:
         return f"replace the data on {', '.join(owners)} by {state}"

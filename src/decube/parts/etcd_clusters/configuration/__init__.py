@@ -1,1 +1,1 @@
-"""The file `cluster.yaml`, in the notation of e2d's files."""
+"""Parses `cluster.yaml`, whose format is compatible with e2d's, into a manager's options."""

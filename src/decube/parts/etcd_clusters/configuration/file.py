@@ -1,7 +1,7 @@
-"""The keys of `cluster.yaml`.
+"""The schema of `cluster.yaml`, and its parser.
 
-e2d's files load unchanged. Its library compared keys without regard to case, so this does too. New
-files have `apiVersion: decube/v1`; only one default differs between them, `restore`.
+e2d's files load unchanged. e2d matched keys case-insensitively, so this does too. New files have
+`apiVersion: decube/v1`; the only difference is the default of `restore`.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 NEW_VERSION: Final = "decube/v1"
 E2D_VERSIONS: Final = ("", "e2d.crit.sh/v1alpha1")
 
-# For addresses without a port; all but `apiAddr` are of e2d.
-_PORTS: Final = {
+# The default ports of addresses. All but `apiAddr` come from e2d.
+_DEFAULT_PORTS: Final = {
     "clientAddr": 2379,
     "peerAddr": 2380,
     "gossipAddr": 7980,
@@ -33,12 +33,14 @@ _PORTS: Final = {
 LogLevel = Literal["debug", "info", "warn", "error"]
 
 
-class _Keys(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
-    """A group of keys."""
+class _Section(
+    msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True
+):
+    """The base of all sections of `cluster.yaml`."""
 
 
-class MetricsKeys(_Keys, frozen=True, kw_only=True):
-    """etcd's own metrics, on a port without client certificates."""
+class MetricsSection(_Section, frozen=True, kw_only=True):
+    """The section `metrics`: etcd's own metrics, on a port without client certificates."""
 
     addr: Annotated[
         Address | None, Meta(description="IP address; the port is 4001 by default. Empty: none")
@@ -47,8 +49,8 @@ class MetricsKeys(_Keys, frozen=True, kw_only=True):
     disable_auth: bool = False
 
 
-class GossipKeys(_Keys, frozen=True, kw_only=True):
-    """The encryption between managers."""
+class GossipSection(_Section, frozen=True, kw_only=True):
+    """The section `gossip`: the encryption of traffic between managers."""
 
     keys: Annotated[
         tuple[str, ...],
@@ -57,8 +59,8 @@ class GossipKeys(_Keys, frozen=True, kw_only=True):
     key_file: Annotated[str, Meta(description="A file with one secret on each line")] = ""
 
 
-class EtcdKeys(_Keys, frozen=True, kw_only=True):
-    """The etcd program and its settings."""
+class EtcdSection(_Section, frozen=True, kw_only=True):
+    """The section `etcd`: the etcd binary and its flags."""
 
     binary: Annotated[str, Meta(description="Path of etcd. Empty: found on PATH")] = ""
     binaries: Annotated[
@@ -77,14 +79,14 @@ class EtcdKeys(_Keys, frozen=True, kw_only=True):
     ] = {}
 
 
-class DiscoveryKeys(DiscoverySettings, frozen=True, kw_only=True):
-    """How to find machines, and e2d's limit for it: a manager waits as long as it needs."""
+class DiscoverySection(DiscoverySettings, frozen=True, kw_only=True):
+    """The section `discovery`. e2d's `bootstrapTimeout` is accepted, but has no effect."""
 
     bootstrap_timeout: Duration = parse_duration("30m")
 
 
-class DefragmentationKeys(_Keys, frozen=True, kw_only=True):
-    """When a member returns the free space of its database to the disk."""
+class DefragmentationSection(_Section, frozen=True, kw_only=True):
+    """The section `defragmentation`: when a member's database is defragmented."""
 
     free_share: Annotated[float, Meta(description="Free share of the file", ge=0.05, le=1)] = 0.5
     min_size: Annotated[int, Meta(description="Smallest file, in bytes", ge=0)] = 256 << 20
@@ -93,8 +95,8 @@ class DefragmentationKeys(_Keys, frozen=True, kw_only=True):
     ] = parse_duration("24h")
 
 
-class ClusterFile(_Keys, frozen=True, kw_only=True):
-    """The whole file."""
+class ClusterFile(_Section, frozen=True, kw_only=True):
+    """The content of `cluster.yaml`."""
 
     api_version: str = ""
     kind: str = ""
@@ -114,15 +116,15 @@ class ClusterFile(_Keys, frozen=True, kw_only=True):
     ca_key: str = ""
     health_check_interval: Duration = parse_duration("1m")
     health_check_timeout: Duration = parse_duration("5m")
-    discovery: DiscoveryKeys = DiscoveryKeys()
-    gossip: GossipKeys = GossipKeys()
-    etcd: EtcdKeys = EtcdKeys()
-    metrics: MetricsKeys = MetricsKeys()
+    discovery: DiscoverySection = DiscoverySection()
+    gossip: GossipSection = GossipSection()
+    etcd: EtcdSection = EtcdSection()
+    metrics: MetricsSection = MetricsSection()
     snapshot: BackupSettings = BackupSettings()
     restore: Literal["", "auto", "ask", "never"] = ""
     keep_etcd_running: bool = False
     compaction_interval: Duration = parse_duration("0")
-    defragmentation: DefragmentationKeys = DefragmentationKeys()
+    defragmentation: DefragmentationSection = DefragmentationSection()
     unsafe_no_fsync: bool = False
     disable_pre_vote: bool = False
     etcd_log_level: LogLevel = "warn"
@@ -130,7 +132,7 @@ class ClusterFile(_Keys, frozen=True, kw_only=True):
 
 
 def read_cluster_file(text: str, name: str) -> ClusterFile:
-    """Read a file. Raises `Invalid` with the key that is wrong."""
+    """Parse the text of `cluster.yaml`. Raises `Invalid`, naming the wrong key."""
     from decube.kit.yaml_documents import YamlError, parse_document  # noqa: PLC0415 - only here
 
     try:
@@ -142,58 +144,58 @@ def read_cluster_file(text: str, name: str) -> ClusterFile:
     if not isinstance(content, dict):
         raise Invalid(f"{name} has no keys with values")
     try:
-        found = msgspec.convert(
-            _exact_names(content, ClusterFile), ClusterFile, strict=False, dec_hook=_read_value
+        file = msgspec.convert(
+            _normalize(content, ClusterFile), ClusterFile, strict=False, dec_hook=_decode_value
         )
     except msgspec.ValidationError as error:
-        raise Invalid(f"{name}: {_in_words(error)}", field="config") from error
-    if found.api_version not in (*E2D_VERSIONS, NEW_VERSION):
+        raise Invalid(f"{name}: {_error_message(error)}", field="config") from error
+    if file.api_version not in (*E2D_VERSIONS, NEW_VERSION):
         raise Invalid(
-            f'{name}: apiVersion "{found.api_version}" is unknown: write {NEW_VERSION}',
+            f'{name}: apiVersion "{file.api_version}" is unknown: write {NEW_VERSION}',
             field="apiVersion",
         )
-    return found
+    return file
 
 
-def _exact_names(content: Mapping[Any, Any], kind: type[msgspec.Struct]) -> dict[str, Any]:
-    """Return the content with the exact names of its keys, and without empty values.
+def _normalize(content: Mapping[Any, Any], section: type[msgspec.Struct]) -> dict[str, Any]:
+    """Normalize the case of keys, drop empty values, and add default ports to addresses.
 
     Raises `ValidationError` for two spellings of one key.
     """
-    fields = {field.encode_name.casefold(): field for field in msgspec.structs.fields(kind)}
-    exact: dict[str, Any] = {}
+    fields = {field.encode_name.casefold(): field for field in msgspec.structs.fields(section)}
+    normalized: dict[str, Any] = {}
     for key, value in content.items():
         field = fields.get(str(key).casefold())
-        if value is None or (field and field.encode_name in _PORTS and value == ""):
+        if value is None or (field and field.encode_name in _DEFAULT_PORTS and value == ""):
             continue
         name = field.encode_name if field is not None else str(key)
-        if name in exact:
+        if name in normalized:
             raise msgspec.ValidationError(f'the key "{name}" is there twice, once as "{key}"')
-        if field is not None and name in _PORTS:
-            exact[name] = _with_port(value, _PORTS[name])
-        elif field is not None and isinstance(value, dict) and _is_group(field.type):
-            exact[name] = _exact_names(value, field.type)
+        if field is not None and name in _DEFAULT_PORTS:
+            normalized[name] = _with_port(value, _DEFAULT_PORTS[name])
+        elif field is not None and isinstance(value, dict) and _is_section(field.type):
+            normalized[name] = _normalize(value, field.type)
         else:
-            exact[name] = value
-    return exact
+            normalized[name] = value
+    return normalized
 
 
 def _with_port(value: object, port: int) -> str:
-    """Return an address as text, also if it lacks the port or is an object."""
+    """Return an address as `host:port`, from a string that may lack the port or from a mapping."""
     if isinstance(value, dict):
         host, port = str(value.get("host") or ""), value.get("port") or port
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    text = str(value).strip()
-    has_port = text.isdecimal() or ":" in text.rpartition("]")[2]
-    return text if has_port else f"{text}:{port}"
+    address = str(value).strip()
+    has_port = address.isdecimal() or ":" in address.rpartition("]")[2]
+    return address if has_port else f"{address}:{port}"
 
 
-def _is_group(kind: object) -> bool:
+def _is_section(kind: object) -> bool:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
-def _read_value(kind: type, value: object) -> object:
-    """Read the types that YAML does not have."""
+def _decode_value(kind: type, value: object) -> object:
+    """Decode durations and addresses, as a msgspec `dec_hook`."""
     if kind is Duration:
         return parse_duration(str(value))
     if kind is Address:
@@ -201,7 +203,7 @@ def _read_value(kind: type, value: object) -> object:
     raise NotImplementedError(kind)
 
 
-def _in_words(error: msgspec.ValidationError) -> str:
+def _error_message(error: msgspec.ValidationError) -> str:
     reason, _, path = str(error).partition(" - at `$")
-    place = path.removesuffix("`").removeprefix(".")
-    return f"{place}: {reason}" if place else reason
+    key = path.removesuffix("`").removeprefix(".")
+    return f"{key}: {reason}" if key else reason

@@ -11,14 +11,14 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.configuration.file import ClusterFile
 
 
-def check_listeners(file: ClusterFile) -> None:
-    """Raise `Invalid` for an address that cannot be used, or is used twice."""
-    of_etcd = {
+def validate_listen_addresses(file: ClusterFile) -> None:
+    """Raise `Invalid` for a listen address that etcd cannot bind, or for a port used twice."""
+    etcd_addresses = {
         "clientAddr": file.client_addr,
         "peerAddr": file.peer_addr,
         "metrics.addr": file.metrics.addr,
     }
-    for key, address in of_etcd.items():
+    for key, address in etcd_addresses.items():
         if address is None:
             continue
         if not address.port:
@@ -29,13 +29,13 @@ def check_listeners(file: ClusterFile) -> None:
                 f"this machine, or :{address.port} for all",
                 field=key,
             )
-    known: dict[str, Address] = {}
-    everything = {**of_etcd, "gossipAddr": file.gossip_addr, "apiAddr": file.api_addr}
-    for key, address in everything.items():
+    checked: dict[str, Address] = {}
+    all_addresses = {**etcd_addresses, "gossipAddr": file.gossip_addr, "apiAddr": file.api_addr}
+    for key, address in all_addresses.items():
         if address is None:
             continue
-        for other, used in known.items():
+        for other_key, used in checked.items():
             is_same = used.host == address.host or used.is_any or address.is_any
             if is_same and used.port == address.port:
-                raise Invalid(f"{key}: {other} uses the port {address.port} already", field=key)
-        known[key] = address
+                raise Invalid(f"{key}: {other_key} uses the port {address.port} already", field=key)
+        checked[key] = address

@@ -1,4 +1,4 @@
-"""Translates `cluster.yaml` into what a manager is started with."""
+"""Validates a parsed `cluster.yaml`, and translates it to a manager's options and dependencies."""
 
 from __future__ import annotations
 
@@ -15,20 +15,16 @@ from decube.parts.etcd_clusters.backups.e2d_keys import e2d_key
 from decube.parts.etcd_clusters.backups.opening import open_backups
 from decube.parts.etcd_clusters.certificates import read_file
 from decube.parts.etcd_clusters.configuration.file import E2D_VERSIONS, ClusterFile
-from decube.parts.etcd_clusters.configuration.listeners import check_listeners
+from decube.parts.etcd_clusters.configuration.listeners import validate_listen_addresses
 from decube.parts.etcd_clusters.discovery.addresses import read_peers
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
 from decube.parts.etcd_clusters.gossip import GossipOptions
-from decube.parts.etcd_clusters.gossip_keys import KeySource
-from decube.parts.etcd_clusters.manager import Surroundings
+from decube.parts.etcd_clusters.gossip_keys import GossipKeySource
+from decube.parts.etcd_clusters.manager import ManagerDependencies
 from decube.parts.etcd_clusters.member_tls import MemberTls, tls_next_to
-from decube.parts.etcd_clusters.members.client import EtcdMembers, EtcdUser
+from decube.parts.etcd_clusters.members.client import EtcdGatewayClient, EtcdUser
 from decube.parts.etcd_clusters.members.gateway import Gateway
-from decube.parts.etcd_clusters.options import (
-    AuthorityOptions,
-    DefragmentationOptions,
-    ManagerOptions,
-)
+from decube.parts.etcd_clusters.options import CaOptions, DefragmentationOptions, ManagerOptions
 from decube.parts.etcd_clusters.process.options import MemberOptions, Tuning
 
 if TYPE_CHECKING:
@@ -38,21 +34,21 @@ if TYPE_CHECKING:
 
 # The manager's own files, in the data directory.
 DIRECTORY: Final = "manager"
-_USUAL_PEER_PORT: Final = 2380
+_DEFAULT_PEER_PORT: Final = 2380
 
 
-class Translated(NamedTuple):
-    """The options of a manager, and its surroundings."""
+class ManagerConfig(NamedTuple):
+    """The options and dependencies from which a `Manager` is opened."""
 
     options: ManagerOptions
-    surroundings: Surroundings
+    dependencies: ManagerDependencies
 
 
-def translate(file: ClusterFile) -> Translated:
-    """Translate a file. Raises `Invalid` for what cannot be used: an address, secret or file."""
-    check_listeners(file)
-    own = default_route_host()
-    client, peer = _reachable(file.client_addr, own), _reachable(file.peer_addr, own)
+def translate(file: ClusterFile) -> ManagerConfig:
+    """Build a manager's configuration. Raises `Invalid` for an unusable address, secret or file."""
+    validate_listen_addresses(file)
+    own_host = default_route_host()
+    client, peer = _advertised(file.client_addr, own_host), _advertised(file.peer_addr, own_host)
     tls = _tls(file)
     scheme = "https" if tls else "http"
     data = Path(file.data_dir).expanduser().absolute()
@@ -74,40 +70,40 @@ def translate(file: ClusterFile) -> Translated:
     options = ManagerOptions(
         directory=data / DIRECTORY,
         member=member,
-        # A certificate of another maker is rarely valid for 127.0.0.1.
+        # A certificate from another issuer is rarely valid for 127.0.0.1.
         local_url=f"{scheme}://{client if tls else Address('127.0.0.1', client.port)}",
         size=file.required_cluster_size,
         binary=Path(file.etcd.binary).expanduser() if file.etcd.binary else None,
         binaries=(file.etcd.binaries,) if file.etcd.binaries else (),
-        restore=_restore(file),
+        restore=_restore_policy(file),
         dead_after_s=file.health_check_timeout.seconds,
         keep_running=file.keep_etcd_running,
-        has_peers=_has_peers(file, _reachable(file.gossip_addr, own)),
-        api_address=str(_reachable(file.api_addr, own)) if file.api_addr else "",
+        has_peers=_has_peers(file, _advertised(file.gossip_addr, own_host)),
+        api_address=str(_advertised(file.api_addr, own_host)) if file.api_addr else "",
         api_listen=str(file.api_addr or ""),
         defragmentation=DefragmentationOptions(
             free_share=file.defragmentation.free_share,
             size_bytes_min=file.defragmentation.min_size,
             interval_s=file.defragmentation.interval.seconds,
         ),
-        authority=_authority(file, (client, peer)),
+        ca=_ca_options(file, (client, peer)),
     )
     gossip_keys = _gossip_keys(file)
     gossip = GossipOptions(
         listen=str(file.gossip_addr),
-        advertise=str(_reachable(file.gossip_addr, own)),
+        advertise=str(_advertised(file.gossip_addr, own_host)),
         label=file.cluster_name,
         keys=gossip_keys.read(),
     )
-    surroundings = Surroundings(
+    dependencies = ManagerDependencies(
         gossip=gossip,
         discovery=open_discovery(file.discovery, file.gossip_addr.port),
-        members=EtcdMembers(Gateway(tls.client if tls else None), _user(file)),
+        etcd=EtcdGatewayClient(Gateway(tls.client if tls else None), _user(file)),
         backups=open_backups(
             file.snapshot,
             options.directory,
             _backup_key(file),
-            # Who finds machines by AWS uses their role.
+            # A machine that uses AWS discovery already relies on its instance role.
             metadata_allowed=file.discovery.type.strip().lower().startswith("aws/"),
             # Clusters with names can share a location.
             parent=quote(file.cluster_name, safe="") if file.snapshot.location else "",
@@ -115,11 +111,11 @@ def translate(file: ClusterFile) -> Translated:
         backup_settings=file.snapshot,
         gossip_keys=gossip_keys,
     )
-    return Translated(options, surroundings)
+    return ManagerConfig(options, dependencies)
 
 
 def keys_without_effect(file: ClusterFile) -> list[str]:
-    """Return the keys of e2d that this file changes without any effect."""
+    """Return the e2d keys that this file sets, although DeCube ignores them."""
     defaults = ClusterFile()
     given = {
         "healthCheckInterval": file.health_check_interval != defaults.health_check_interval,
@@ -131,7 +127,7 @@ def keys_without_effect(file: ClusterFile) -> list[str]:
 
 
 def _user(file: ClusterFile) -> EtcdUser | None:
-    """Return the user for an etcd with authentication."""
+    """Return the etcd credentials, None unless `etcd.username` is set."""
     if not file.etcd.username:
         return None
     path = Path(file.etcd.password_file).expanduser()
@@ -148,7 +144,7 @@ def _backup_key(file: ClusterFile) -> bytes | None:
 
 
 def _tls(file: ClusterFile) -> MemberTls | None:
-    """Return the certificates next to the CA; the manager makes them if it has the CA's key."""
+    """Return the TLS files in the directory of `caCert`, None without a CA."""
     if not file.ca_cert:
         if file.ca_key:
             raise Invalid("caKey needs caCert", field="caKey")
@@ -163,18 +159,18 @@ def _metrics_url(file: ClusterFile) -> str:
     return f"{scheme}://{file.metrics.addr}"
 
 
-def _restore(file: ClusterFile) -> RestorePolicy:
+def _restore_policy(file: ClusterFile) -> RestorePolicy:
     return file.restore or ("auto" if file.api_version in E2D_VERSIONS else "ask")
 
 
-def _reachable(address: Address, own: str) -> Address:
+def _advertised(address: Address, own: str) -> Address:
     return Address(own, address.port) if address.is_any else address
 
 
 def _default_name(peer: Address) -> str:
-    """Return a name that several members on one machine do not share."""
+    """Return the host name, with the peer port if that is not the default one."""
     host = socket.gethostname()
-    return host if peer.port == _USUAL_PEER_PORT else f"{host}-{peer.port}"
+    return host if peer.port == _DEFAULT_PEER_PORT else f"{host}-{peer.port}"
 
 
 def _tuning(file: ClusterFile) -> Tuning:
@@ -192,25 +188,30 @@ def _tuning(file: ClusterFile) -> Tuning:
 
 
 def _has_peers(file: ClusterFile, own: Address) -> bool:
-    """Return whether the file names ways to machines other than this one."""
+    """Return whether discovery can find machines other than this one."""
     peers = read_peers(file.discovery.initial_peers, file.gossip_addr.port)
     return bool({*peers} - {str(own)} or file.discovery.type)
 
 
-def _gossip_keys(file: ClusterFile) -> KeySource:
-    key_file, authority = (
+def _gossip_keys(file: ClusterFile) -> GossipKeySource:
+    key_file, ca_key_file = (
         Path(name).expanduser() if name else None for name in (file.gossip.key_file, file.ca_key)
     )
-    return KeySource(file.gossip.keys, key_file, authority)
+    return GossipKeySource(file.gossip.keys, key_file, ca_key_file)
 
 
-def _authority(file: ClusterFile, addresses: Iterable[Address]) -> AuthorityOptions | None:
-    """Return the CA of the members, and the hosts that this machine's certificates need."""
+def _ca_options(file: ClusterFile, addresses: Iterable[Address]) -> CaOptions | None:
+    """Return the CA's files, and the host names that this machine's certificates need."""
     if not file.ca_cert:
         return None
     key = Path(file.ca_key).expanduser().absolute() if file.ca_key else None
-    hosts = ("localhost", "127.0.0.1", socket.gethostname(), *(one.host for one in addresses))
-    return AuthorityOptions(
+    hosts = (
+        "localhost",
+        "127.0.0.1",
+        socket.gethostname(),
+        *(address.host for address in addresses),
+    )
+    return CaOptions(
         certificate=Path(file.ca_cert).expanduser().absolute(),
         # The same file can be on machines without the key.
         key=key if key is not None and key.exists() else None,

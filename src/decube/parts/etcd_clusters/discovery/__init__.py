@@ -1,1 +1,1 @@
-"""How a manager finds the other machines of its cluster. Start with `discovery`."""
+"""Peer discovery: how a manager finds the other machines of its cluster. Start with `discovery`."""

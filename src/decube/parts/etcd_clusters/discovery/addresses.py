@@ -1,4 +1,4 @@
-"""Gossip addresses `host:port` as people and programs write them."""
+"""Parses gossip addresses (`host:port`), singly and in lists."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _PEERS: Final = "discovery.initialPeers"
 
 
 def read_address(text: str, port: int) -> Address:
-    """Read an address that may lack the port. Raises `ValueError`.
+    """Parse an address, with `port` as the default port. Raises `ValueError`.
 
-    e2d accepts a URL, so its scheme is removed.
+    A URL scheme is ignored, because e2d accepts one.
     """
     bare = text.strip().lower().removeprefix("http://").removeprefix("https://")
     if not bare:
@@ -46,9 +46,9 @@ def read_peers(texts: Iterable[str], port: int) -> tuple[str, ...]:
 
 
 def read_list(content: bytes, port: int, origin: str) -> tuple[str, ...]:
-    """Return the addresses of a text with one on each line; `#` begins a comment.
+    """Parse a list with one address per line, in which `#` starts a comment.
 
-    Raises `Invalid` with the line. `origin` names the text.
+    Raises `Invalid` with the line number. `origin` names the list in that message.
     """
     if len(content) > LIST_BYTES_MAX:
         raise Invalid(
@@ -58,11 +58,11 @@ def read_list(content: bytes, port: int, origin: str) -> tuple[str, ...]:
         lines = decode(content).splitlines()
     except ValueError as error:
         raise Invalid(f"{origin}: {error}") from error
-    found = []
+    addresses = []
     for number, line in enumerate(lines, 1):
-        text = line.partition("#")[0].strip()
+        entry = line.partition("#")[0].strip()
         try:
-            found += [str(read_address(text, port))] if text else []
+            addresses += [str(read_address(entry, port))] if entry else []
         except ValueError as error:
             raise Invalid(f"{origin}, line {number}: {error}") from error
-    return tuple(found)
+    return tuple(addresses)

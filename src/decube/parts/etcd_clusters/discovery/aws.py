@@ -1,7 +1,7 @@
-"""Machines from AWS.
+"""Discovers EC2 instances, by tags or by Auto Scaling group.
 
-AWS' library takes 50 MB of memory, more than all the rest of a manager. So `aws_lookup` runs in its
-own process, for the second that a search takes.
+botocore takes 50 MB of memory, more than the rest of a manager. So each lookup runs in a
+short-lived child process, `aws_lookup`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import msgspec
 
 from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.aws_messages import Answer, Request
+from decube.parts.etcd_clusters.discovery.aws_messages import LookupRequest, LookupResponse
 from decube.parts.etcd_clusters.discovery.child_process import run
 
 if TYPE_CHECKING:
@@ -23,20 +23,20 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 GROUP_NAME: Final = "name"
-_ANSWER_BYTES_MAX: Final = 1 << 20
+_RESPONSE_BYTES_MAX: Final = 1 << 20
 
 
 def open_instances(
     settings: DiscoverySettings, port: int, environment: Mapping[str, str]
-) -> Instances:
-    """Return the method for the type. Raises `Invalid`, also if AWS' library is not installed."""
+) -> Ec2Discovery:
+    """Return the EC2 discovery for the settings. Raises `Invalid`, also without botocore."""
     if find_spec("botocore") is None:
         raise Invalid(
             f"discovery: the type {settings.type} needs the package botocore",
             field="discovery.type",
             hint="install it by: pip install 'decube[aws]'",
         )
-    request = Request(region=settings.region, endpoint=settings.endpoint)
+    request = LookupRequest(region=settings.region, endpoint=settings.endpoint)
     if settings.type == "aws/tags":
         request = msgspec.structs.replace(request, tags=settings.matches)
     elif unknown := settings.matches.keys() - {GROUP_NAME}:
@@ -47,14 +47,18 @@ def open_instances(
         )
     else:
         request = msgspec.structs.replace(request, group=settings.matches.get(GROUP_NAME, ""))
-    return Instances(request, port, environment, settings.metadata_endpoint)
+    return Ec2Discovery(request, port, environment, settings.metadata_endpoint)
 
 
-class Instances:
-    """EC2 instances."""
+class Ec2Discovery:
+    """Discovers EC2 instances by running the `aws_lookup` process."""
 
     def __init__(
-        self, request: Request, port: int, environment: Mapping[str, str], metadata_endpoint: str
+        self,
+        request: LookupRequest,
+        port: int,
+        environment: Mapping[str, str],
+        metadata_endpoint: str,
     ) -> None:
         self._request = msgspec.json.encode(request).decode()
         self._port = port
@@ -67,15 +71,15 @@ class Instances:
         """Return the private address of each instance."""
         # -P: the current directory contains no modules.
         command = (sys.executable, "-P", "-m", f"{__package__}.aws_lookup", self._request)
-        finished = await run(
-            command, {**self._environment, **self._metadata}, output_bytes_max=_ANSWER_BYTES_MAX
+        result = await run(
+            command, {**self._environment, **self._metadata}, output_bytes_max=_RESPONSE_BYTES_MAX
         )
         try:
-            answer = msgspec.json.decode(finished.output, type=Answer)
+            response = msgspec.json.decode(result.output, type=LookupResponse)
         except msgspec.DecodeError as error:
-            raise Unavailable(f"the search at AWS failed: {finished.reason}") from error
-        if answer.invalid:
-            raise Invalid(answer.invalid, field="discovery")
-        if answer.unavailable:
-            raise Unavailable(answer.unavailable)
-        return tuple(str(Address(host, self._port)) for host in answer.hosts)
+            raise Unavailable(f"the search at AWS failed: {result.reason}") from error
+        if response.invalid:
+            raise Invalid(response.invalid, field="discovery")
+        if response.unavailable:
+            raise Unavailable(response.unavailable)
+        return tuple(str(Address(host, self._port)) for host in response.hosts)

@@ -1,8 +1,7 @@
-"""The process that searches instances at AWS: a request as argument, an answer on its output.
+"""The child process that lists EC2 instances: JSON request as argument, JSON response on stdout.
 
-AWS' library finds credentials, addresses of services, proxies and the region where all of AWS'
-tools find them. It also signs, retries and reads all pages. A new process reads the credentials
-again, so expired ones are replaced.
+botocore resolves credentials, endpoints, proxies and the region as all AWS tools do. It also signs,
+retries and paginates. Each new process reloads the credentials, so expired ones are replaced.
 """
 
 from __future__ import annotations
@@ -19,14 +18,14 @@ from botocore.session import Session
 from botocore.utils import IMDSFetcher, resolve_imds_endpoint_mode
 
 from decube.kit.errors import DecubeError, Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.aws_messages import Answer, Request
+from decube.parts.etcd_clusters.discovery.aws_messages import LookupRequest, LookupResponse
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-_LIMITS: Final = Config(connect_timeout=3, read_timeout=10)
+_TIMEOUTS: Final = Config(connect_timeout=3, read_timeout=10)
 # Later tries cannot succeed before the settings or files change.
-_WRONG_SETTINGS: Final = (
+_CONFIGURATION_ERRORS: Final = (
     exceptions.ProfileNotFound,
     exceptions.ConfigParseError,
     exceptions.ConfigNotFound,
@@ -41,34 +40,34 @@ _SPECIAL: Final = re.compile(r"[*?\\]")
 
 
 def main() -> None:
-    """Print the answer to the request."""
+    """Run the lookup that the argument requests, and print the response."""
     try:
-        request = msgspec.json.decode(sys.argv[1], type=Request)
-        answer = Answer(hosts=tuple(Search(request).hosts()))
+        request = msgspec.json.decode(sys.argv[1], type=LookupRequest)
+        response = LookupResponse(hosts=tuple(InstanceLookup(request).hosts()))
     except Invalid as error:
-        answer = Answer(invalid=error.message)
+        response = LookupResponse(invalid=error.message)
     except DecubeError as error:
-        answer = Answer(unavailable=error.message)
-    except _WRONG_SETTINGS as error:
-        answer = Answer(invalid=f"AWS: {error}")
+        response = LookupResponse(unavailable=error.message)
+    except _CONFIGURATION_ERRORS as error:
+        response = LookupResponse(invalid=f"AWS: {error}")
     except exceptions.NoCredentialsError:
-        answer = _without_credentials()
+        response = _without_credentials()
     except (exceptions.BotoCoreError, exceptions.ClientError) as error:
-        answer = Answer(unavailable=f"AWS: {error}")
-    sys.stdout.buffer.write(msgspec.json.encode(answer))
+        response = LookupResponse(unavailable=f"AWS: {error}")
+    sys.stdout.buffer.write(msgspec.json.encode(response))
 
 
-class Search:
-    """One search."""
+class InstanceLookup:
+    """One lookup of instances through the EC2 and Auto Scaling APIs."""
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: LookupRequest) -> None:
         self._request = request
         self._session = Session()
         self._region = (
             request.region
             or os.environ.get("AWS_REGION")
             or self._session.get_config_variable("region")
-            or self._fact("placement/region", "region")
+            or self._instance_metadata("placement/region", "region")
         )
 
     def hosts(self) -> Iterable[str]:
@@ -81,7 +80,7 @@ class Search:
                 ]
             )
         group = self._request.group or self._own_group()
-        members = self._members(group)
+        members = self._group_instance_ids(group)
         return self._instances([{"Name": "instance-id", "Values": members}]) if members else ()
 
     def _instances(self, filters: list[dict[str, Any]]) -> Iterable[str]:
@@ -95,30 +94,32 @@ class Search:
                     if host and self._request.tags.items() <= tags.items():
                         yield host
 
-    def _members(self, group: str) -> list[str]:
-        """Return the ids of a group's instances in service, and of those that start.
+    def _group_instance_ids(self, group: str) -> list[str]:
+        """Return the ids of an Auto Scaling group's instances that are in service or pending.
 
         A group can wait until its new machines work, for which they must find each other.
         """
         pages = self._client("autoscaling").get_paginator("describe_auto_scaling_groups")
         groups = [
-            found
+            entry
             for page in pages.paginate(AutoScalingGroupNames=[group])
-            for found in page["AutoScalingGroups"]
+            for entry in page["AutoScalingGroups"]
         ]
         if not groups:
             raise Unavailable(f"AWS has no Auto Scaling group {group} in {self._region}")
         return [
             instance["InstanceId"]
-            for found in groups
-            for instance in found["Instances"]
+            for entry in groups
+            for instance in entry["Instances"]
             if instance["LifecycleState"].startswith(("InService", "Pending"))
         ]
 
     def _own_group(self) -> str:
-        instance = self._fact("instance-id", "matches.name")
-        found = self._client("autoscaling").describe_auto_scaling_instances(InstanceIds=[instance])
-        for member in found["AutoScalingInstances"]:
+        instance = self._instance_metadata("instance-id", "matches.name")
+        response = self._client("autoscaling").describe_auto_scaling_instances(
+            InstanceIds=[instance]
+        )
+        for member in response["AutoScalingInstances"]:
             return str(member["AutoScalingGroupName"])
         raise Unavailable(
             f"this machine, {instance}, is not in an Auto Scaling group: set matches.name"
@@ -129,20 +130,20 @@ class Search:
             service,
             region_name=self._region,
             endpoint_url=self._request.endpoint or None,
-            config=_LIMITS,
+            config=_TIMEOUTS,
         )
 
-    def _fact(self, path: str, setting: str) -> str:
-        """Return a fact about this machine. A user can provide it by `setting` instead."""
+    def _instance_metadata(self, path: str, setting: str) -> str:
+        """Read a value from instance metadata. Errors suggest `setting` as the alternative."""
         if is_metadata_disabled():
             raise Invalid(f"{setting} is missing, and AWS_EC2_METADATA_DISABLED is set")
-        if fact := Metadata(self._session).read(path):
-            return fact
+        if value := InstanceMetadata(self._session).read(path):
+            return value
         raise Unavailable(f"EC2's metadata service does not answer: outside of EC2, set {setting}")
 
 
-class Metadata(IMDSFetcher):  # type: ignore[misc]  # botocore has no types
-    """The metadata service of EC2, at the address that the credentials come from."""
+class InstanceMetadata(IMDSFetcher):  # type: ignore[misc]  # botocore has no types
+    """A client of EC2's instance metadata service, configured like botocore's credential fetcher."""
 
     def __init__(self, session: Session) -> None:
         names = ("ec2_metadata_service_endpoint", "ec2_metadata_v1_disabled")
@@ -156,7 +157,7 @@ class Metadata(IMDSFetcher):  # type: ignore[misc]  # botocore has no types
         )
 
     def read(self, path: str) -> str | None:
-        """Return a fact, None without an answer."""
+        """Return an instance metadata value, None if the service does not respond."""
         try:
             token = self._fetch_metadata_token()
             return str(self._get_request(f"latest/meta-data/{path}", None, token).text)
@@ -165,20 +166,20 @@ class Metadata(IMDSFetcher):  # type: ignore[misc]  # botocore has no types
 
 
 def is_metadata_disabled() -> bool:
-    """Return whether the environment forbids to ask, as AWS' library reads it."""
+    """Return whether `AWS_EC2_METADATA_DISABLED` forbids using instance metadata."""
     return os.environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true"
 
 
 def _tag_filter(name: str, value: str) -> dict[str, Any]:
-    """Return a filter that accepts this value, and possibly more."""
+    """Return an EC2 filter that matches a tag value. With wildcard characters it may match more."""
     return {"Name": f"tag:{name}", "Values": [_SPECIAL.sub("?", value)]}
 
 
-def _without_credentials() -> Answer:
+def _without_credentials() -> LookupResponse:
     reason = "there are no credentials for AWS: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
     if is_metadata_disabled():
-        return Answer(invalid=reason)
-    return Answer(unavailable=f"{reason}, or give this machine a role")
+        return LookupResponse(invalid=reason)
+    return LookupResponse(unavailable=f"{reason}, or give this machine a role")
 
 
 if __name__ == "__main__":

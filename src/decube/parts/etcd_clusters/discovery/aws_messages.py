@@ -7,10 +7,10 @@ from collections.abc import Mapping
 import msgspec
 
 
-class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """What `aws_lookup` searches: instances with all tags, or those of a group.
+class LookupRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """The input of `aws_lookup`: the tags that instances must have, or an Auto Scaling group.
 
-    Without tags and a group it is the group of this machine.
+    With neither, it uses this machine's own group.
     """
 
     tags: Mapping[str, str] = {}
@@ -19,8 +19,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     endpoint: str = ""
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """The hosts, or the reason why there are none."""
+class LookupResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """The output of `aws_lookup`: the hosts, or the message of a transient or permanent error."""
 
     hosts: tuple[str, ...] = ()
     unavailable: str = ""

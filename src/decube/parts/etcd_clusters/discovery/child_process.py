@@ -1,7 +1,7 @@
-"""Runs a program for its output, which is limited.
+"""Runs a child process and captures a bounded amount of its output.
 
-Threads read the output. asyncio's own processes would wait without a limit for a program that was
-killed if another one still has its output open.
+Threads read the output. asyncio's subprocesses would wait forever for a killed process if one of
+its children still holds the pipe open.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 _REASON_LENGTH_MAX: Final = 500
 
 
-class Finished(NamedTuple):
-    """The exit code and output of a program that ended. `reason` is its last line of errors."""
+class ProcessResult(NamedTuple):
+    """The exit code and stdout of a process. `reason` is the last line of its stderr."""
 
     exit_code: int
     output: bytes
@@ -33,7 +33,7 @@ class Finished(NamedTuple):
 
 async def run(
     command: Sequence[str], environment: Mapping[str, str], *, output_bytes_max: int
-) -> Finished:
+) -> ProcessResult:
     """Run a program without a shell. Raises `OSError` if it cannot start.
 
     With more output than the limit it is killed, and one byte more than the limit is returned. If
@@ -55,11 +55,11 @@ async def run(
     except asyncio.CancelledError:
         _kill(process)
         raise
-    return Finished(exit_code, output, reason)
+    return ProcessResult(exit_code, output, reason)
 
 
 def _finish(process: subprocess.Popen[bytes], size: int) -> tuple[int, bytes]:
-    """Return the exit code and the output. With this size the process is killed."""
+    """Read up to `size` bytes of stdout and wait for the exit. Kills a process that writes more."""
     with cast(IO[bytes], process.stdout) as stream:
         output = stream.read(size)
         if len(output) == size:
@@ -76,6 +76,6 @@ def _last_line(process: subprocess.Popen[bytes]) -> str:
 
 
 def _kill(process: subprocess.Popen[bytes]) -> None:
-    """Kill a program and those that it started, which are all in its session."""
+    """Kill a process and its whole process group."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class AddressCommand:
-    """A program that prints one address on each line."""
+    """Discovers machines by running a command that prints one address per line."""
 
     def __init__(self, command: tuple[str, ...], port: int, environment: Mapping[str, str]) -> None:
         self._command = command
@@ -24,11 +24,11 @@ class AddressCommand:
         """Run the program and return the addresses that it prints."""
         name = self._command[0]
         try:
-            finished = await run(self._command, self._environment, output_bytes_max=LIST_BYTES_MAX)
+            result = await run(self._command, self._environment, output_bytes_max=LIST_BYTES_MAX)
         except (OSError, ValueError) as error:
             reason = system_reason(error) if isinstance(error, OSError) else str(error)
             raise Invalid(f"cannot run {name}: {reason}", field="discovery.command") from error
-        if finished.exit_code and len(finished.output) <= LIST_BYTES_MAX:
-            reason = f": {finished.reason}" if finished.reason else ""
-            raise Unavailable(f"{name} failed with exit code {finished.exit_code}{reason}")
-        return read_list(finished.output, self._port, f"the output of {name}")
+        if result.exit_code and len(result.output) <= LIST_BYTES_MAX:
+            reason = f": {result.reason}" if result.reason else ""
+            raise Unavailable(f"{name} failed with exit code {result.exit_code}{reason}")
+        return read_list(result.output, self._port, f"the output of {name}")

@@ -1,6 +1,6 @@
-"""Machines from DigitalOcean: the droplets with all given tags.
+"""Discovers DigitalOcean droplets by their tags.
 
-Requests to its API are few and simple, so they use the standard library.
+The API requests are few and simple, so no SDK is used.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from decube.kit.errors import Invalid, Unavailable
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
 from decube.kit.network_threads import in_network_thread
-from decube.parts.etcd_clusters.discovery.settings import check_url
+from decube.parts.etcd_clusters.discovery.settings import validate_url
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -31,8 +31,8 @@ TOKEN_VARIABLES: Final = ("DIGITALOCEAN_ACCESS_TOKEN", "DIGITALOCEAN_TOKEN", "AC
 _PAGE_SIZE: Final = 200
 _PAGES_MAX: Final = 100
 _IDLE_S_MAX: Final = 10.0
-_ANSWER_BYTES_MAX: Final = 16 << 20
-_LIMITED: Final = 429
+_RESPONSE_BYTES_MAX: Final = 16 << 20
+_TOO_MANY_REQUESTS: Final = 429
 _UNAUTHORIZED: Final = 401
 # DigitalOcean counts the requests of a minute.
 _PAUSE_S: Final = 60.0
@@ -58,9 +58,13 @@ class _Droplet(msgspec.Struct):
     @property
     def host(self) -> str | None:
         """The private IPv4 address, otherwise the public one, otherwise an IPv6 address."""
-        private = [one.ip_address for one in self.networks.v4 if one.type == "private"]
-        every = [one.ip_address for one in (*self.networks.v4, *self.networks.v6)]
-        return next(iter((*private, *every)), None)
+        private = [
+            interface.ip_address for interface in self.networks.v4 if interface.type == "private"
+        ]
+        all_addresses = [
+            interface.ip_address for interface in (*self.networks.v4, *self.networks.v6)
+        ]
+        return next(iter((*private, *all_addresses)), None)
 
 
 class _Pages(msgspec.Struct):
@@ -79,9 +83,9 @@ class _Page(msgspec.Struct):
 def open_droplets(
     settings: DiscoverySettings, port: int, environment: Mapping[str, str]
 ) -> TaggedDroplets:
-    """Return the method. Raises `Invalid` without a valid token."""
+    """Return the droplet discovery for the settings. Raises `Invalid` without a valid token."""
     tokens = (settings.token, *(environment.get(name, "") for name in TOKEN_VARIABLES))
-    token = next((text for one in tokens if (text := one.strip())), "")
+    token = next((stripped for candidate in tokens if (stripped := candidate.strip())), "")
     if not (token and token.isascii() and token.isprintable()):
         problem = "is not a token" if token else "is missing"
         raise Invalid(
@@ -91,12 +95,12 @@ def open_droplets(
     if any(settings.matches.values()):
         _log.warning("tags at DigitalOcean have no values: only the names in matches are used")
     url = settings.endpoint or environment.get("DIGITALOCEAN_API_URL") or API
-    check_url(url, "endpoint")
+    validate_url(url, "endpoint")
     return TaggedDroplets(url.rstrip("/"), token, tuple(settings.matches), port)
 
 
 class TaggedDroplets:
-    """The droplets with all these tags that run or start."""
+    """Discovers the new and active droplets that have all the given tags."""
 
     def __init__(
         self, url: str, token: str, tags: tuple[str, ...], port: int, clock: Clock = _CLOCK
@@ -109,9 +113,9 @@ class TaggedDroplets:
         self._limited_until_s = clock.monotonic_s()
 
     async def find(self) -> tuple[str, ...]:
-        """Return the address of each droplet. No request is made while the API refuses them."""
+        """Return the address of each droplet. Makes no request while rate-limited."""
         if (pause_s := self._limited_until_s - self._clock.monotonic_s()) > 0:
-            raise _limited(pause_s)
+            raise _rate_limited(pause_s)
         return tuple(
             str(Address(droplet.host, self._port))
             for droplet in await in_network_thread(self._droplets)
@@ -119,20 +123,24 @@ class TaggedDroplets:
         )
 
     def _droplets(self) -> list[_Droplet]:
-        """Return the droplets with all tags. The API searches one, and may hide those it found."""
-        first, *others = ({one.id: one for one in self._with_tag(tag)} for tag in self._tags)
-        return [one for one in first.values() if all(one.id in other for other in others)]
+        """Return the droplets that have all tags. The API filters by one tag, so intersect the results."""
+        first, *others = (
+            {droplet.id: droplet for droplet in self._with_tag(tag)} for tag in self._tags
+        )
+        return [
+            droplet for droplet in first.values() if all(droplet.id in tagged for tagged in others)
+        ]
 
     def _with_tag(self, tag: str) -> Iterator[_Droplet]:
-        for number in range(1, _PAGES_MAX + 1):
-            page = self._page(tag, number)
+        for page_number in range(1, _PAGES_MAX + 1):
+            page = self._page(tag, page_number)
             yield from page.droplets
             if not page.links.pages.next:
                 return
         raise Unavailable(f"DigitalOcean lists more than {_PAGES_MAX * _PAGE_SIZE} droplets")
 
-    def _page(self, tag: str, number: int) -> _Page:
-        query = urlencode({"tag_name": tag, "page": number, "per_page": _PAGE_SIZE})
+    def _page(self, tag: str, page_number: int) -> _Page:
+        query = urlencode({"tag_name": tag, "page": page_number, "per_page": _PAGE_SIZE})
         url, headers = (
             f"{self._url}/v2/droplets?{query}",
             {"Authorization": f"Bearer {self._token}"},
@@ -141,22 +149,22 @@ class TaggedDroplets:
             with open_url(url, headers=headers, timeout_s=_IDLE_S_MAX) as response:
                 if not is_success(response.status):
                     raise self._error_from(response)
-                return msgspec.json.decode(response.read(_ANSWER_BYTES_MAX), type=_Page)
+                return msgspec.json.decode(response.read(_RESPONSE_BYTES_MAX), type=_Page)
         except (OSError, msgspec.DecodeError) as error:
             raise Unavailable(f"cannot list droplets at {self._url}: {error}") from error
 
     def _error_from(self, response: HTTPResponse) -> Invalid | Unavailable:
         if response.status == _UNAUTHORIZED:
             return Invalid("DigitalOcean refuses the access token", field="discovery.token")
-        if response.status == _LIMITED:
+        if response.status == _TOO_MANY_REQUESTS:
             seconds = response.headers.get("retry-after", "")
             pause_s = float(seconds) if seconds.isdecimal() else _PAUSE_S
             self._limited_until_s = self._clock.monotonic_s() + pause_s
-            return _limited(pause_s)
+            return _rate_limited(pause_s)
         return Unavailable(f"DigitalOcean answers {response.status} {response.reason}")
 
 
-def _limited(pause_s: float) -> Unavailable:
+def _rate_limited(pause_s: float) -> Unavailable:
     return Unavailable(
         f"DigitalOcean accepts no more requests for {pause_s:.0f} s", retry_after_s=pause_s
     )

@@ -1,6 +1,6 @@
-"""Finds the machines of a cluster: the interface, and the choice of the method.
+"""The `Discovery` interface, and the choice of a provider by `discovery.type`.
 
-A method is imported only if it is used, because some need large libraries.
+A provider is imported only if it is used, because some need large libraries.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import structlog
 
 from decube.kit.errors import Unavailable
 from decube.parts.etcd_clusters.discovery.addresses import read_peers
-from decube.parts.etcd_clusters.discovery.settings import STATIC, checked
+from decube.parts.etcd_clusters.discovery.settings import STATIC, validate_settings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,16 +25,16 @@ _log = structlog.get_logger("decube.cluster")
 
 
 class Discovery(Protocol):
-    """Finds the machines of a cluster."""
+    """Finds the gossip addresses of a cluster's machines."""
 
     async def find(self) -> tuple[str, ...]:
-        """Return `host:port` of the machines' gossip ports, sorted, each once.
+        """Return the machines' gossip addresses as `host:port`, sorted and without duplicates.
 
-        This machine may be included or not. Nothing is cached: each call asks again, and an empty
-        result says that there is no machine yet. Raises `Unavailable` if the answer may come later,
-        and `Invalid` if the settings must change first.
+        This machine may or may not be included. Nothing is cached, and an empty result means that
+        there is no machine yet. Raises `Unavailable` for a transient error, and `Invalid` if the
+        settings must change.
 
-        A search at AWS takes 0.7 s of processor time, so search rarely once the cluster runs.
+        An AWS lookup takes 0.7 s of CPU time, so call it rarely once the cluster runs.
         """
         ...
 
@@ -42,18 +42,18 @@ class Discovery(Protocol):
 def open_discovery(
     settings: DiscoverySettings, gossip_port: int, environment: Mapping[str, str] = os.environ
 ) -> Discovery:
-    """Check the settings and return the method, without any request. Raises `Invalid`.
+    """Validate the settings and return their provider, without any request. Raises `Invalid`.
 
-    `gossip_port` is the port of machines whose address has none.
+    `gossip_port` is the default for addresses without a port.
     """
-    settings = checked(settings)
+    settings = validate_settings(settings)
     peers = read_peers(settings.initial_peers, gossip_port)
     if settings.type == STATIC:
-        return _Machines(peers, None)
-    return _Machines(peers, _open_method(settings, gossip_port, environment))
+        return _CombinedDiscovery(peers, None)
+    return _CombinedDiscovery(peers, _open_provider(settings, gossip_port, environment))
 
 
-def _open_method(
+def _open_provider(
     settings: DiscoverySettings, port: int, environment: Mapping[str, str]
 ) -> Discovery:
     match settings.type:
@@ -79,29 +79,29 @@ def _open_method(
             return aws.open_instances(settings, port, environment)
 
 
-class _Machines:
-    """The initial peers, and what a method finds."""
+class _CombinedDiscovery:
+    """Combines the static `initialPeers` with the addresses from a provider."""
 
-    def __init__(self, peers: tuple[str, ...], method: Discovery | None) -> None:
+    def __init__(self, peers: tuple[str, ...], provider: Discovery | None) -> None:
         self._peers = peers
-        self._method = method
+        self._provider = provider
 
     async def find(self) -> tuple[str, ...]:
-        found = set(self._peers)
-        if self._method is not None:
+        addresses = set(self._peers)
+        if self._provider is not None:
             try:
-                found.update(await _in_time(self._method))
+                addresses.update(await _find_with_timeout(self._provider))
             except Unavailable as error:
                 if not self._peers:
                     raise
                 # One reachable peer is enough: it knows the others.
                 _log.warning("only the initial peers are used", reason=error.message)
-        return tuple(sorted(found))
+        return tuple(sorted(addresses))
 
 
-async def _in_time(method: Discovery) -> tuple[str, ...]:
+async def _find_with_timeout(provider: Discovery) -> tuple[str, ...]:
     try:
         async with asyncio.timeout(FIND_S_MAX):
-            return await method.find()
+            return await provider.find()
     except TimeoutError as error:
         raise Unavailable(f"discovery found no answer within {FIND_S_MAX:.0f} s") from error

@@ -1,6 +1,6 @@
-"""Machines from DNS.
+"""Discovers machines by DNS: A and AAAA records, or SRV records.
 
-Each search uses a new resolver, because one keeps answers for its lifetime.
+Each lookup uses a new resolver, because a resolver caches records for its lifetime.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from decube.parts.etcd_clusters.discovery.addresses import read_address
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.parts.etcd_clusters.discovery.discovery import Discovery
     from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 _PORT: Final = 53
@@ -27,30 +26,30 @@ _TRIES: Final = 2
 # ARES_AI_NOSORT. To sort, c-ares opens a socket for each address that it found.
 _NO_SORT: Final = 1 << 7
 
-Answer = TypeVar("Answer")
+ResultT = TypeVar("ResultT")
 
 
-def open_records(settings: DiscoverySettings, port: int) -> Discovery:
-    """Return the method for the type. Raises `Invalid` for a resolver without an IP address."""
-    names = _Names(settings.dns_name.strip(), _read_resolver(settings.resolver))
+def open_records(settings: DiscoverySettings, port: int) -> AddressRecords | ServiceRecords:
+    """Return the DNS discovery for the settings. Raises `Invalid` for a malformed resolver."""
+    query = _NameQuery(settings.dns_name.strip(), _read_resolver(settings.resolver))
     if settings.type == "dns/srv":
-        return ServiceRecords(names, settings.port)
-    return AddressRecords(names, port)
+        return ServiceRecords(query, settings.port)
+    return AddressRecords(query, port)
 
 
 class AddressRecords:
-    """The machines are the addresses of a name, as a program on this machine would resolve it."""
+    """Discovers machines by the A and AAAA records of a name, like `getaddrinfo`."""
 
-    def __init__(self, names: _Names, port: int) -> None:
-        self._names = names
+    def __init__(self, query: _NameQuery, port: int) -> None:
+        self._query = query
         self._port = port
 
     async def find(self) -> tuple[str, ...]:
         """Return all addresses, IPv4 and IPv6."""
-        found = await self._names.ask(
+        result = await self._query.resolve(
             lambda resolver, name: resolver.getaddrinfo(name, flags=_NO_SORT)
         )
-        hosts = [node.addr[0] for node in found.nodes] if found else []
+        hosts = [node.addr[0] for node in result.nodes] if result else []
         return tuple(
             str(Address(host.decode() if isinstance(host, bytes) else host, self._port))
             for host in hosts
@@ -58,16 +57,16 @@ class AddressRecords:
 
 
 class ServiceRecords:
-    """The machines are the targets of a name's SRV records, which include ports."""
+    """Discovers machines by the targets and ports of a name's SRV records."""
 
-    def __init__(self, names: _Names, port: int) -> None:
-        self._names = names
+    def __init__(self, query: _NameQuery, port: int) -> None:
+        self._query = query
         self._port = port
 
     async def find(self) -> tuple[str, ...]:
         """Return all targets, whatever their priority."""
-        found = await self._names.ask(lambda resolver, name: resolver.query_dns(name, "SRV"))
-        records = [record.data for record in found.answer] if found else []
+        result = await self._query.resolve(lambda resolver, name: resolver.query_dns(name, "SRV"))
+        records = [record.data for record in result.answer] if result else []
         return tuple(
             str(Address(record.target.rstrip(".").lower(), self._port or record.port))
             for record in records
@@ -76,24 +75,26 @@ class ServiceRecords:
         )
 
 
-class _Names:
-    """One name, and the server to ask; None for the system's."""
+class _NameQuery:
+    """Queries one DNS name, at a given server or at the system's."""
 
     def __init__(self, name: str, server: Address | None) -> None:
         self._name = name
         self._server = server
 
-    async def ask(self, question: Callable[[DNSResolver, str], Awaitable[Answer]]) -> Answer | None:
-        """Return the answer, None if the name exists without such records."""
+    async def resolve(
+        self, send: Callable[[DNSResolver, str], Awaitable[ResultT]]
+    ) -> ResultT | None:
+        """Run a query for the name. Return None if the name exists, but has no such records."""
         servers = None if self._server is None else [str(self._server)]
         try:
             async with DNSResolver(servers, timeout=_TRY_S, tries=_TRIES) as resolver:
-                return await question(resolver, self._name)
+                return await send(resolver, self._name)
         except DNSError as error:
-            number, reason = error.args
-            if number == ARES_ENODATA:
+            code, reason = error.args
+            if code == ARES_ENODATA:
                 return None
-            kind = Invalid if number == ARES_EBADNAME else Unavailable
+            kind = Invalid if code == ARES_EBADNAME else Unavailable
             raise kind(f"cannot look up {self._name}: {reason[:1].lower()}{reason[1:]}") from error
 
 

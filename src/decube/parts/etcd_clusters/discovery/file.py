@@ -10,7 +10,7 @@ from decube.parts.etcd_clusters.discovery.addresses import LIST_BYTES_MAX, read_
 
 
 class AddressFile:
-    """A file with one address on each line."""
+    """Discovers machines from a file with one address per line, which is read on each lookup."""
 
     def __init__(self, path: str, port: int) -> None:
         self._path = Path(path)

@@ -1,7 +1,7 @@
-"""The settings of discovery, and which of them each type reads.
+"""The section `discovery` of `cluster.yaml`, and the settings that each discovery type uses.
 
-The names are those of e2d's files. A setting that the type does not read is refused, because its
-author expects an effect.
+The names are e2d's. A setting that the type does not use is rejected, because its author expects an
+effect.
 """
 
 from __future__ import annotations
@@ -57,10 +57,10 @@ class DiscoverySettings(
 
 
 class DiscoveryType(NamedTuple):
-    """The settings that a type needs, and those that it accepts too."""
+    """The required and the optional settings of a discovery type."""
 
-    needs: tuple[str, ...] = ()
-    accepts: tuple[str, ...] = ()
+    required: tuple[str, ...] = ()
+    optional: tuple[str, ...] = ()
 
 
 _AWS: Final = ("region", "endpoint", "metadataEndpoint")
@@ -74,55 +74,57 @@ TYPES: Final[Mapping[str, DiscoveryType]] = {
     "aws/tags": DiscoveryType(("matches",), _AWS),
     "digitalocean/tags": DiscoveryType(("matches",), ("token", "endpoint")),
 }
-_OF_SOME_TYPES: Final = {
-    name for known in TYPES.values() for name in (*known.needs, *known.accepts)
+_TYPE_SPECIFIC: Final = {
+    name
+    for discovery_type in TYPES.values()
+    for name in (*discovery_type.required, *discovery_type.optional)
 }
 
 
-def checked(settings: DiscoverySettings) -> DiscoverySettings:
-    """Return the settings with the type's exact name, and with `extra_args` in `matches`.
+def validate_settings(settings: DiscoverySettings) -> DiscoverySettings:
+    """Validate the settings, normalize `type`, and merge `extraArgs` into `matches`.
 
     Raises `Invalid` for an unknown type, and for settings that are missing or have no effect.
     """
     if settings.matches and settings.extra_args and settings.matches != settings.extra_args:
-        raise _refused("matches", "matches and extraArgs are the same setting: remove extraArgs")
+        raise _invalid("matches", "matches and extraArgs are the same setting: remove extraArgs")
     settings = msgspec.structs.replace(
         settings,
         type=settings.type.strip().lower() or STATIC,
         matches=settings.matches or settings.extra_args,
         extra_args={},
     )
-    known = TYPES.get(settings.type)
-    if known is None:
-        raise _refused("type", f'the type "{settings.type}" is unknown: use {", ".join(TYPES)}')
+    discovery_type = TYPES.get(settings.type)
+    if discovery_type is None:
+        raise _invalid("type", f'the type "{settings.type}" is unknown: use {", ".join(TYPES)}')
     given = {
         field.encode_name: value
         for field in msgspec.structs.fields(settings)
-        if field.encode_name in _OF_SOME_TYPES and (value := getattr(settings, field.name))
+        if field.encode_name in _TYPE_SPECIFIC and (value := getattr(settings, field.name))
     }
-    possible = [*known.needs, *known.accepts, "initialPeers"]
+    possible = [*discovery_type.required, *discovery_type.optional, "initialPeers"]
     reads = f"the type {settings.type} reads {', '.join(possible)}"
-    for name in known.needs:
+    for name in discovery_type.required:
         if name not in given:
-            raise _refused(name, f"{name} is missing: {reads}")
+            raise _invalid(name, f"{name} is missing: {reads}")
     for name in sorted(given.keys() - possible):
-        raise _refused(name, f"{name} has no effect: {reads}")
+        raise _invalid(name, f"{name} has no effect: {reads}")
     for name in ("endpoint", "metadataEndpoint"):
         if name in given:
-            check_url(given[name], name)
+            validate_url(given[name], name)
     return settings
 
 
-def check_url(url: str, name: str) -> None:
-    """Raise `Invalid` unless the value of a setting or variable is the URL of a server."""
+def validate_url(url: str, name: str) -> None:
+    """Raise `Invalid` unless a setting's value is an HTTP or HTTPS URL."""
     try:
         parts = urlsplit(url)
         valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
     except ValueError:
         valid = False
     if not valid:
-        raise _refused(name, f'{name} "{url}" is not a URL like https://api.example.com')
+        raise _invalid(name, f'{name} "{url}" is not a URL like https://api.example.com')
 
 
-def _refused(name: str, reason: str) -> Invalid:
+def _invalid(name: str, reason: str) -> Invalid:
     return Invalid(f"discovery: {reason}", field=f"discovery.{name}")

@@ -1,1 +1,1 @@
-"""How empty machines agree on a new cluster, or on the restore of a lost one."""
+"""How a machine without data gets into a cluster: by bootstrapping, joining or restoring one."""

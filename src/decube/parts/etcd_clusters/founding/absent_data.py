@@ -1,17 +1,17 @@
-"""Machines that could have data, although they do not say so now. Pure.
+"""Guards against split brain: blocks a bootstrap while an unreachable machine may have data. Pure.
 
-`agreement` sees only the cards of machines that are alive. A machine with data can be off, behind a
-broken network, or its new card not here yet: a cluster that is founded then would be a second one.
+`agreement` sees only live machines. A machine with data can be off, partitioned, or its metadata
+still in transit; a cluster bootstrapped then would be a second one.
 
-Gossip forgets the other machines when a manager restarts, so each manager keeps on its disk who had
-data (`to_remember`). A machine that never heard of the others counts how many are missing.
+Gossip forgets the other machines when a manager restarts, so each manager persists which of them
+had data. A machine that has never heard of the others counts how many discovered ones are missing.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.etcd_clusters.card import Card
+from decube.parts.etcd_clusters.card import MemberMetadata
 from decube.parts.etcd_clusters.founding.orders import replaced_clusters
 from decube.parts.etcd_clusters.healing.plan import quorum
 
@@ -22,64 +22,89 @@ if TYPE_CHECKING:
 
 
 def with_absent_data(
-    own: Card, machines: Sequence[Machine], remembered: Sequence[Card] = ()
-) -> list[Card]:
-    """Return the last cards of machines with data that are away.
+    own: MemberMetadata, machines: Sequence[Machine], remembered: Sequence[MemberMetadata] = ()
+) -> list[MemberMetadata]:
+    """Return the last known metadata of the unreachable machines that have data.
 
-    A machine that came back with another address counts only there.
+    A machine that came back under another address does not count as unreachable.
     """
-    present = [own, *(one.card for one in machines if one.card and one.state == "alive")]
-    names = {card.name for card in present}
+    present = [
+        own,
+        *(
+            machine.metadata
+            for machine in machines
+            if machine.metadata and machine.state == "alive"
+        ),
+    ]
+    names = {peer.name for peer in present}
     replaced = replaced_clusters(present)
-    last = {card.name: card for card in remembered}
-    last |= {one.card.name: one.card for one in machines if one.card is not None}
+    last = {peer.name: peer for peer in remembered}
+    last |= {
+        machine.metadata.name: machine.metadata
+        for machine in machines
+        if machine.metadata is not None
+    }
     return [
-        card
-        for card in last.values()
-        if card.has_data and card.name not in names and card.cluster_id not in replaced
+        peer
+        for peer in last.values()
+        if peer.has_data and peer.name not in names and peer.cluster_id not in replaced
     ]
 
 
-def to_remember(
-    own: Card, machines: Sequence[Machine], remembered: Sequence[Card]
-) -> tuple[Card, ...]:
-    """Return who has data, as far as is known, with what a later decision needs.
+def machines_with_data(
+    own: MemberMetadata, machines: Sequence[Machine], remembered: Sequence[MemberMetadata]
+) -> tuple[MemberMetadata, ...]:
+    """Return the other machines known to have data, to be persisted in the state file.
 
-    While a cluster runs, its machines know which others belong to it. Those that gossip does not
-    list any more are forgotten then.
+    While a cluster runs, its machines know which others belong to it. Machines that gossip no
+    longer lists are then forgotten.
     """
-    present = [one.card for one in machines if one.card and one.state == "alive"]
-    is_running = any(card.phase == "running" for card in present)
-    away = with_absent_data(own, machines, () if is_running else remembered)
+    present = [
+        machine.metadata for machine in machines if machine.metadata and machine.state == "alive"
+    ]
+    is_running = any(peer.phase == "running" for peer in present)
+    absent = with_absent_data(own, machines, () if is_running else remembered)
     replaced = replaced_clusters((own, *present))
-    here = [card for card in present if card.has_data and card.cluster_id not in replaced]
-    known = {card.name: _short(card) for card in (*away, *here) if card.name != own.name}
-    return tuple(known[name] for name in sorted(known))
+    reachable = [peer for peer in present if peer.has_data and peer.cluster_id not in replaced]
+    by_name = {
+        peer.name: _persisted_fields(peer)
+        for peer in (*absent, *reachable)
+        if peer.name != own.name
+    }
+    return tuple(by_name[name] for name in sorted(by_name))
 
 
-def _short(card: Card) -> Card:
-    return Card(
-        name=card.name,
-        peer_url=card.peer_url,
-        client_url=card.client_url,
-        size=card.size,
+def _persisted_fields(metadata: MemberMetadata) -> MemberMetadata:
+    return MemberMetadata(
+        name=metadata.name,
+        peer_url=metadata.peer_url,
+        client_url=metadata.client_url,
+        size=metadata.size,
         has_data=True,
-        cluster_id=card.cluster_id,
+        cluster_id=metadata.cluster_id,
     )
 
 
-def why_not_found(
-    own: Card, machines: Sequence[Machine], remembered: Sequence[Card], missing: int | None
+def bootstrap_blocker(
+    own: MemberMetadata,
+    machines: Sequence[Machine],
+    remembered: Sequence[MemberMetadata],
+    missing: int | None,
 ) -> str:
-    """Return why no cluster may be founded now; empty if one may.
+    """Return why bootstrapping a new cluster is unsafe now, "" if it is safe.
 
-    `missing` machines are listed by discovery and do not answer; None: it has not answered yet. If
-    they are enough for a majority, they could run the cluster. A cluster of one is founded alone.
+    `missing` is the number of discovered machines that do not respond, None before the first
+    discovery. If they could form a quorum, they may be running the cluster. A cluster of one
+    bootstraps alone.
     """
-    silent = [one.address for one in machines if one.card is None and one.state == "alive"]
+    silent = [
+        machine.address
+        for machine in machines
+        if machine.metadata is None and machine.state == "alive"
+    ]
     if silent:
         return f"the manager at {silent[0]} has not said yet whether it has data"
-    if names := sorted(card.name for card in with_absent_data(own, machines, remembered)):
+    if names := sorted(peer.name for peer in with_absent_data(own, machines, remembered)):
         have = "has" if len(names) == 1 else "have"
         return (
             f"{', '.join(names)} {have} data, but {'is' if len(names) == 1 else 'are'} away: if "

@@ -1,24 +1,24 @@
-"""What a machine without data does next. Pure.
+"""The bootstrap protocol: decides the next step of a machine without data. Pure.
 
-A new cluster needs all of its machines: each must accept the same proposal.
+A new cluster needs all its initial members, and each must accept the same proposal:
 
     m1  proposes {m1, m2, m3} in round 1         the machine with the first name proposes
-    m2  accepts it                               after it wrote that to its disk
+    m2  accepts it                               after persisting that
     m3  accepts it
-    m1  commits: all three cards show round 1
-    all start etcd with the same members and token
+    m1  commits: the metadata of all three shows round 1
+    all start etcd with the same initial cluster and token
 
 A machine accepts only higher rounds, and nothing while it has data. So a machine that started one
-cluster never takes part in the founding of another, whatever is lost, late or restarted. One that
-was away while the others started finds the committed proposal in their cards, and still starts with
-it. One whose data was lost after its start joins as a new member instead: it does not know any more
-what it had confirmed.
+cluster never helps to bootstrap another, whatever is lost, delayed or restarted. A machine that was
+unreachable while the others started finds the committed proposal in their metadata, and still
+starts with it. A machine that lost its data after starting joins as a new member instead, because
+it has forgotten the writes it acknowledged.
 
-etcd can end before it creates data, for example because its port is in use or the power fails. Such
-a machine starts with the same proposal again, unless the others can run the cluster without it.
+etcd can exit before it creates data, for example if its port is in use or the power fails. Such a
+machine starts again with the same proposal, unless the others can run the cluster without it.
 
-With spare machines, two groups could each have `size` members while the network is divided.
-`absent_data` therefore refuses to found a cluster while the machines that are away could run one.
+With spare machines, each side of a network partition could have `size` machines. `absent_data`
+therefore blocks a bootstrap while the unreachable machines could be running a cluster.
 """
 
 from __future__ import annotations
@@ -27,7 +27,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from decube.parts.etcd_clusters.card import Card, Founder, Order, Proposal
+from decube.parts.etcd_clusters.card import (
+    BootstrapProposal,
+    InitialMember,
+    MemberMetadata,
+    RestoreOrder,
+)
 from decube.parts.etcd_clusters.founding.orders import replaced_clusters
 
 if TYPE_CHECKING:
@@ -35,153 +40,165 @@ if TYPE_CHECKING:
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Nothing can be done until another card changes."""
+    """A bootstrap step: wait until the metadata of another machine changes."""
 
     reason: str
 
 
 class Propose(msgspec.Struct, frozen=True):
-    """Propose a cluster of these machines; the caller chooses its token and its data."""
+    """A bootstrap step: propose these initial members. The caller picks the token and backup."""
 
     round: int
-    founders: tuple[Founder, ...]
+    members: tuple[InitialMember, ...]
 
 
 class Accept(msgspec.Struct, frozen=True):
-    """Accept the proposal of another machine."""
+    """A bootstrap step: accept another machine's proposal."""
 
-    proposal: Proposal
+    proposal: BootstrapProposal
 
 
 class Commit(msgspec.Struct, frozen=True):
-    """All founders accepted our proposal."""
+    """A bootstrap step: commit this machine's proposal, which all initial members have accepted."""
 
-    proposal: Proposal
-
-
-class Found(msgspec.Struct, frozen=True):
-    """Start etcd as a founder of this cluster."""
-
-    proposal: Proposal
+    proposal: BootstrapProposal
 
 
-class FoundAgain(msgspec.Struct, frozen=True):
-    """Found the cluster alone, because an administrator ordered it here."""
+class Bootstrap(msgspec.Struct, frozen=True):
+    """A bootstrap step: start etcd as an initial member of the proposed cluster."""
 
-    order: Order
+    proposal: BootstrapProposal
+
+
+class Rebootstrap(msgspec.Struct, frozen=True):
+    """A bootstrap step: start a new single-member cluster, as a restore order demands."""
+
+    order: RestoreOrder
 
 
 class Join(msgspec.Struct, frozen=True):
-    """Join the cluster whose members have these client URLs."""
+    """A bootstrap step: join the running cluster whose members have these client URLs."""
 
     client_urls: tuple[str, ...]
 
 
-Step = Wait | Propose | Accept | Commit | Found | FoundAgain | Join
+BootstrapStep = Wait | Propose | Accept | Commit | Bootstrap | Rebootstrap | Join
 
 
-def next_step(own: Card, others: Sequence[Card], *, founded: bool = False) -> Step:
-    """Return the next step of a machine without data.
+def next_step(
+    own: MemberMetadata, others: Sequence[MemberMetadata], *, has_started_etcd: bool = False
+) -> BootstrapStep:
+    """Return the next bootstrap step of a machine without data.
 
-    `others` are the cards of the machines that are alive. `founded` means that etcd was started
-    with the accepted proposal. Once it has created data, `own` must not show the proposal any more.
-    Machines with data of a cluster that was replaced do not count.
+    `others` is the metadata of the live machines. `has_started_etcd` means that etcd was already
+    started with the accepted proposal. Once it has created data, `own` must no longer show the
+    proposal. Machines with data of a replaced cluster are ignored.
     """
-    if any(other.name == own.name for other in others):
+    if any(peer.name == own.name for peer in others):
         return Wait(f"another machine is also called {own.name}: give each its own name")
-    restoring = sorted(other.name for other in others if other.restores)
+    restoring = sorted(peer.name for peer in others if peer.restores)
     replaced = replaced_clusters((own, *others))
-    others = [other for other in others if other.cluster_id not in replaced]
+    others = [peer for peer in others if peer.cluster_id not in replaced]
     accepted = own.accepted
     if accepted is not None:
         committed = own.committed or any(
-            other.committed and other.accepted == accepted for other in others
+            peer.committed and peer.accepted == accepted for peer in others
         )
         if committed:
-            return _found_once_more(accepted, others, restoring) if founded else Found(accepted)
-    existing = _existing(others, restoring)
+            return (
+                _retry_bootstrap(accepted, others, restoring)
+                if has_started_etcd
+                else Bootstrap(accepted)
+            )
+    existing = _step_for_existing_cluster(others, restoring)
     if existing is not None:
         return existing
-    return _agree(own, others)
+    return _agreement_step(own, others)
 
 
-def _found_once_more(proposal: Proposal, others: Sequence[Card], restoring: Sequence[str]) -> Step:
-    """Start with the same proposal, unless most founders are away and could run the cluster."""
-    existing = _existing(others, restoring)
+def _retry_bootstrap(
+    proposal: BootstrapProposal, others: Sequence[MemberMetadata], restoring: Sequence[str]
+) -> BootstrapStep:
+    """Retry a bootstrap, unless a quorum of its members is unreachable and may be running."""
+    existing = _step_for_existing_cluster(others, restoring)
     if isinstance(existing, Join):
         return existing
-    urls = {founder.peer_url for founder in proposal.founders}
-    away = len(urls) - 1 - sum(other.peer_url in urls for other in others)
-    if away > len(urls) // 2:
-        return Wait(f"{away} of the {len(urls)} machines that started the cluster are away")
-    return Found(proposal)
+    urls = {member.peer_url for member in proposal.founders}
+    unreachable = len(urls) - 1 - sum(peer.peer_url in urls for peer in others)
+    if unreachable > len(urls) // 2:
+        return Wait(f"{unreachable} of the {len(urls)} machines that started the cluster are away")
+    return Bootstrap(proposal)
 
 
-def _existing(others: Sequence[Card], restoring: Sequence[str]) -> Step | None:
-    """Return the way into a cluster that exists, or will in a moment."""
-    running = [other for other in others if other.phase == "running"]
+def _step_for_existing_cluster(
+    others: Sequence[MemberMetadata], restoring: Sequence[str]
+) -> BootstrapStep | None:
+    """Return the step to take if a cluster exists or is being bootstrapped, otherwise None."""
+    running = [peer for peer in others if peer.phase == "running"]
     if running:
-        return Join(tuple(sorted(other.client_url for other in running)))
-    with_data = sorted(other.name for other in others if other.has_data)
+        return Join(tuple(sorted(peer.client_url for peer in running)))
+    with_data = sorted(peer.name for peer in others if peer.has_data)
     if with_data:
         return Wait(f"{_names(with_data)} {_have(with_data)} data, but etcd does not answer there")
     if restoring:
-        return Wait(f"{_names(restoring)} founds the cluster again")
-    founding = sorted(other.name for other in others if other.committed)
-    if founding:
-        return Wait(f"{_names(founding)} {_have(founding)} started a cluster")
+        return Wait(f"{_names(restoring)} bootstraps the cluster again")
+    bootstrapping = sorted(peer.name for peer in others if peer.committed)
+    if bootstrapping:
+        return Wait(f"{_names(bootstrapping)} {_have(bootstrapping)} started a cluster")
     return None
 
 
-def _agree(own: Card, others: Sequence[Card]) -> Step:
-    for other in others:
-        if other.size != own.size:
+def _agreement_step(own: MemberMetadata, others: Sequence[MemberMetadata]) -> BootstrapStep:
+    for peer in others:
+        if peer.size != own.size:
             return Wait(
-                f"{other.name} wants a cluster of {other.size} and this machine one of {own.size}: "
+                f"{peer.name} wants a cluster of {peer.size} and this machine one of {own.size}: "
                 "give all machines the same size"
             )
-    candidates = sorted([own, *others], key=lambda card: card.name)
+    candidates = sorted([own, *others], key=lambda peer: peer.name)
     if len(candidates) < own.size:
         return Wait(f"found {len(candidates)} of {own.size} machines")
-    founders = candidates[: own.size]
-    if own not in founders:
-        return Wait(f"{_names([card.name for card in founders])} found the cluster")
-    if own is not founders[0]:
-        return _answer(own, founders[0])
-    return _lead(own, founders, others)
+    initial_members = candidates[: own.size]
+    if own not in initial_members:
+        return Wait(f"{_names([peer.name for peer in initial_members])} bootstrap the cluster")
+    if own is not initial_members[0]:
+        return _acceptor_step(own, initial_members[0])
+    return _proposer_step(own, initial_members, others)
 
 
-def _answer(own: Card, leader: Card) -> Step:
-    """Accept the leader's proposal if it is newer than what this machine accepted."""
-    proposal = leader.accepted
-    if proposal is None or proposal.proposer != leader.name or not _contains(proposal, own):
-        return Wait(leader.reason or f"{leader.name} proposes the cluster")
+def _acceptor_step(own: MemberMetadata, proposer: MemberMetadata) -> BootstrapStep:
+    """Accept the proposer's proposal if its round is higher than the last accepted one."""
+    proposal = proposer.accepted
+    if proposal is None or proposal.proposer != proposer.name or not _contains(proposal, own):
+        return Wait(proposer.reason or f"{proposer.name} proposes the cluster")
     if proposal.round <= own.round:
-        return Wait(f"{leader.name} waits for all machines")
+        return Wait(f"{proposer.name} waits for all machines")
     return Accept(proposal)
 
 
-def _lead(own: Card, founders: Sequence[Card], others: Sequence[Card]) -> Step:
-    """Propose, until all founders have accepted."""
-    wanted = tuple(Founder(card.name, card.peer_url) for card in founders)
-    mine = own.accepted
-    if mine is None or mine.proposer != own.name or mine.founders != wanted:
-        return Propose(_next_round(own, others), wanted)
-    missing = [card.name for card in founders if card.accepted != mine]
-    if any(card.name in missing and card.round >= mine.round for card in founders):
-        return Propose(_next_round(own, others), wanted)
+def _proposer_step(
+    own: MemberMetadata, initial_members: Sequence[MemberMetadata], others: Sequence[MemberMetadata]
+) -> BootstrapStep:
+    """As the proposer: propose until all initial members have accepted, then commit."""
+    members = tuple(InitialMember(peer.name, peer.peer_url) for peer in initial_members)
+    proposal = own.accepted
+    if proposal is None or proposal.proposer != own.name or proposal.founders != members:
+        return Propose(_next_round(own, others), members)
+    missing = [peer.name for peer in initial_members if peer.accepted != proposal]
+    if any(peer.name in missing and peer.round >= proposal.round for peer in initial_members):
+        return Propose(_next_round(own, others), members)
     if missing:
-        reasons = [card.reason for card in founders if card.name in missing and card.reason]
+        reasons = [peer.reason for peer in initial_members if peer.name in missing and peer.reason]
         return Wait(reasons[0] if reasons else f"{_names(missing)} must accept the cluster")
-    return Commit(mine)
+    return Commit(proposal)
 
 
-def _next_round(own: Card, others: Sequence[Card]) -> int:
-    return max(card.round for card in (own, *others)) + 1
+def _next_round(own: MemberMetadata, others: Sequence[MemberMetadata]) -> int:
+    return max(peer.round for peer in (own, *others)) + 1
 
 
-def _contains(proposal: Proposal, card: Card) -> bool:
-    return Founder(card.name, card.peer_url) in proposal.founders
+def _contains(proposal: BootstrapProposal, machine: MemberMetadata) -> bool:
+    return InitialMember(machine.name, machine.peer_url) in proposal.founders
 
 
 def _names(names: Sequence[str]) -> str:

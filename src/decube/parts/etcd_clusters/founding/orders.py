@@ -1,18 +1,18 @@
-"""The restore of a cluster by command.
+"""Restore orders: how `decube cluster restore` on one machine reaches all the others.
 
-    m1  the order is given: m1 restores the backup      its card shows the order
-    m2  its data is of a cluster that the order replaces: it stops etcd and sets the data aside
+    m1  gets the order and fetches the backup; its gossip metadata shows the order
+    m2  has data of a cluster that the order replaces: it stops etcd and sets the data aside
     m3  is off
-    m1  nobody has the old data any more: it founds the cluster, alone
+    m1  sees no machine with old data any more, and bootstraps a single-member cluster
     m2  joins
-    m3  comes back, sees the order on the other cards, sets its data aside and joins
+    m3  comes back, sees the order in the others' metadata, sets its data aside and joins
 
-So only one machine needs the backup, and two clusters never run next to each other. An order names
-the clusters that it replaces, and not a time: data of any other cluster is never touched, however
-old the order is. Each step is on disk before it is made.
+So only one machine needs the backup, and two clusters never run side by side. An order names the
+cluster ids that it replaces, not a time: data of any other cluster is never touched, however old
+the order is. Each step is persisted before it is executed.
 
-Anyone in the network can forge the cards of gossip without keys. Then a machine follows only orders
-that were given on it.
+Without gossip keys, anyone on the network can forge metadata. A machine then follows only orders
+that were given on itself.
 """
 
 from __future__ import annotations
@@ -25,41 +25,41 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from datetime import datetime
 
-    from decube.parts.etcd_clusters.card import Card, Order
-    from decube.parts.etcd_clusters.founding.memory import MemoryFile
-    from decube.parts.etcd_clusters.machines import Machines
+    from decube.parts.etcd_clusters.card import MemberMetadata, RestoreOrder
+    from decube.parts.etcd_clusters.founding.memory import ManagerStateFile
+    from decube.parts.etcd_clusters.machines import GossipView
 
 
-class Orders:
-    """The orders that concern one machine."""
+class RestoreOrders:
+    """Tracks this machine's progress through a restore order, and publishes it by gossip."""
 
-    def __init__(self, memory: MemoryFile, machines: Machines) -> None:
-        self._memory = memory
+    def __init__(self, state_file: ManagerStateFile, machines: GossipView) -> None:
+        self._state_file = state_file
         self._machines = machines
         self._publish()
 
-    def give(self, order: Order) -> None:
-        """Follow an administrator's order, and found its cluster here."""
-        self._memory.change(order=order, order_is_own=True, order_step="leave")
+    def give(self, order: RestoreOrder) -> None:
+        """Start a restore order for which this machine bootstraps the new cluster."""
+        self._state_file.update(order=order, order_is_own=True, order_step="leave")
         self._publish()
 
-    def follow(self, order: Order) -> None:
-        """Set the data aside for an order of another machine, and then join it."""
-        self._memory.change(order=order, order_is_own=False, order_step="leave")
+    def follow(self, order: RestoreOrder) -> None:
+        """Start following another machine's restore order: set the data aside, then join."""
+        self._state_file.update(order=order, order_is_own=False, order_step="leave")
         self._publish()
 
-    def pending(self) -> Order | None:
-        """Return the order of another machine that replaces the data of this one."""
-        cluster_id = self._memory.now.cluster_id
-        for card in self._machines.alive():
-            order = card.order
+    def pending(self) -> RestoreOrder | None:
+        """Return another machine's restore order that replaces the local data, if there is one."""
+        cluster_id = self._state_file.current.cluster_id
+        for peer in self._machines.alive():
+            order = peer.order
             if order is not None and cluster_id and cluster_id in order.replaces:
                 return order
         return None
 
-    def must_leave(self) -> bool:
-        """Return whether the data of this machine must be set aside."""
-        if self._memory.now.order_step == "leave":
+    def must_set_data_aside(self) -> bool:
+        """Return whether a restore order requires the local data to be set aside."""
+        if self._state_file.current.order_step == "leave":
             return True
         order = self.pending() if self._machines.are_trusted else None
         if order is None:
@@ -67,9 +67,9 @@ class Orders:
         self.follow(order)
         return True
 
-    def left(self) -> None:
-        """Remember that the data was set aside."""
-        self._memory.change(
+    def mark_data_set_aside(self) -> None:
+        """Persist that the local data was set aside for the restore order."""
+        self._state_file.update(
             order_step="enter",
             member_id=NO_MEMBER,
             cluster_id=0,
@@ -81,19 +81,21 @@ class Orders:
         )
 
     @property
-    def to_found(self) -> Order | None:
-        """The order whose cluster this machine must found."""
-        now = self._memory.now
-        return now.order if now.order_is_own and now.order_step == "enter" else None
+    def to_bootstrap(self) -> RestoreOrder | None:
+        """The restore order whose new cluster this machine still has to bootstrap."""
+        state = self._state_file.current
+        return state.order if state.order_is_own and state.order_step == "enter" else None
 
     @property
     def waits_for(self) -> str:
-        """The machine that founds the cluster which this one must join."""
-        now = self._memory.now
-        return now.order.machine if now.order is not None and now.order_step == "enter" else ""
+        """The name of the machine that bootstraps the restored cluster, "" if none is pending."""
+        state = self._state_file.current
+        return (
+            state.order.machine if state.order is not None and state.order_step == "enter" else ""
+        )
 
     def remedy(self, machines: Sequence[str]) -> str:
-        """Return what must happen on the machines that still have the old data."""
+        """Return a message that names the machines with old data, and what to do there."""
         names = ", ".join(machines)
         if self._machines.are_trusted:
             return f"{names} must set the old data aside first"
@@ -103,54 +105,54 @@ class Orders:
         )
 
     def learn(self) -> None:
-        """Remember the order that founded this machine's cluster, for machines that come later."""
-        own = self._memory.now
-        for card in self._machines.alive():
+        """Adopt the order that created the running cluster, to pass it on to returning machines."""
+        state = self._state_file.current
+        for peer in self._machines.alive():
             if (
                 self._machines.are_trusted
-                and own.order is None
-                and card.order is not None
-                and card.cluster_id == own.cluster_id not in card.order.replaces
+                and state.order is None
+                and peer.order is not None
+                and peer.cluster_id == state.cluster_id not in peer.order.replaces
             ):
-                self._memory.change(order=card.order, order_is_own=False, order_step="done")
+                self._state_file.update(order=peer.order, order_is_own=False, order_step="done")
                 self._publish()
                 return
 
-    def done(self) -> Order | None:
-        """Remember that a member of the new cluster runs here. Returns the order that ended."""
-        now = self._memory.now
-        if now.order_step == "enter":
-            self._memory.change(order_step="done")
+    def done(self) -> RestoreOrder | None:
+        """Mark the restore order as complete. Return it if it was given on this machine."""
+        state = self._state_file.current
+        if state.order_step == "enter":
+            self._state_file.update(order_step="done")
             self._publish()
-            return now.order if now.order_is_own else None
+            return state.order if state.order_is_own else None
         return None
 
     def _publish(self) -> None:
-        now = self._memory.now
-        restores = now.order_is_own and now.order_step != "done"
-        self._machines.update(order=now.order, restores=restores)
+        state = self._state_file.current
+        restores = state.order_is_own and state.order_step != "done"
+        self._machines.update(order=state.order, restores=restores)
 
 
-def replaced_clusters(cards: Iterable[Card]) -> set[int]:
-    """Return the ids of the clusters that were replaced, as far as these cards know."""
+def replaced_clusters(peers: Iterable[MemberMetadata]) -> set[int]:
+    """Return the cluster ids that the restore orders in some machines' metadata replace."""
     return {
-        cluster_id for card in cards if card.order is not None for cluster_id in card.order.replaces
+        cluster_id for peer in peers if peer.order is not None for cluster_id in peer.order.replaces
     }
 
 
-def with_old_data(own: Card, others: Iterable[Card]) -> list[str]:
-    """Return the machines that still have data of a replaced cluster."""
-    known = list(others)
-    replaced = replaced_clusters((own, *known))
-    return sorted(card.name for card in known if card.has_data and card.cluster_id in replaced)
+def with_old_data(own: MemberMetadata, others: Iterable[MemberMetadata]) -> list[str]:
+    """Return the names of the machines that still have data of a replaced cluster."""
+    peers = list(others)
+    replaced = replaced_clusters((own, *peers))
+    return sorted(peer.name for peer in peers if peer.has_data and peer.cluster_id in replaced)
 
 
-def newer_order(own: Order, others: Iterable[Card]) -> Order | None:
-    """Return a newer order that another machine follows, if two were given at the same time."""
-    orders = [card.order for card in others if card.restores and card.order is not None]
-    newest = max(orders, key=_age, default=own)
-    return newest if _age(newest) > _age(own) else None
+def newer_order(own: RestoreOrder, others: Iterable[MemberMetadata]) -> RestoreOrder | None:
+    """Return a newer restore order of another machine, which wins over a concurrent one."""
+    orders = [peer.order for peer in others if peer.restores and peer.order is not None]
+    newest = max(orders, key=_precedence, default=own)
+    return newest if _precedence(newest) > _precedence(own) else None
 
 
-def _age(order: Order) -> tuple[datetime, str]:
+def _precedence(order: RestoreOrder) -> tuple[datetime, str]:
     return order.given_at, order.machine

@@ -1,9 +1,8 @@
-"""Restores a lost cluster from one backup.
+"""Restores a lost cluster from a backup, as part of its bootstrap.
 
-Automatically this happens only while all machines of the cluster have no data. The machine that
-proposes the cluster chooses the newest backup; each machine reads and verifies it before it
-accepts. A location that does not answer blocks the proposal: the cluster could have data there. By
-command, one machine restores alone (`orders`).
+This happens automatically only if no machine of the cluster has data. The proposer picks the newest
+backup, and each machine fetches and verifies it before accepting. An unreachable backup location
+blocks the proposal, because it might hold data. For a restore by command, see `restore_orders`.
 """
 
 from __future__ import annotations
@@ -18,32 +17,32 @@ import structlog
 
 from decube.kit.errors import Conflict, NotFound
 from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
-from decube.parts.etcd_clusters.backups.retention import revision_raise
-from decube.parts.etcd_clusters.card import Founder, Proposal, Source
+from decube.parts.etcd_clusters.backups.retention import revision_bump
+from decube.parts.etcd_clusters.card import BootstrapProposal, InitialMember, RestoreSource
 from decube.parts.etcd_clusters.process.binary import Version
-from decube.parts.etcd_clusters.process.options import Founding
+from decube.parts.etcd_clusters.process.options import InitialCluster
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.parts.etcd_clusters.backups.manifest import Backup
-    from decube.parts.etcd_clusters.backups.service import Backups
-    from decube.parts.etcd_clusters.card import Order
+    from decube.parts.etcd_clusters.backups.service import BackupService
+    from decube.parts.etcd_clusters.card import RestoreOrder
     from decube.parts.etcd_clusters.context import ManagerContext
 
 _log = structlog.get_logger("decube.cluster")
 
 
-class Restoring:
-    """The choice of a backup, and its way to the disk of this machine."""
+class BackupRestorer:
+    """Chooses a backup, downloads it, and restores it into the member's data directory."""
 
-    def __init__(self, context: ManagerContext, backups: Backups) -> None:
+    def __init__(self, context: ManagerContext, backups: BackupService) -> None:
         self._context = context
         self._backups = backups
         self._directory = context.options.directory / "restore"
 
-    async def choose(self) -> Source | None:
-        """Return the backup that the new cluster starts from; None: it starts without data.
+    async def choose(self) -> RestoreSource | None:
+        """Return the backup to bootstrap from, or None to bootstrap an empty cluster.
 
         Raises `Conflict` if an administrator must decide, and what the location raises.
         """
@@ -60,23 +59,27 @@ class Restoring:
             )
         return await self.source(newest)
 
-    async def source(self, backup: Backup) -> Source:
-        """Fetch and verify a backup, and return what a restore needs of it."""
+    async def source(self, backup: Backup) -> RestoreSource:
+        """Fetch and verify a backup, and return its checksum and revision bump."""
         checksum = await self._fetch(backup)
         tool = await self._tool()
-        raise_by = revision_raise(backup, self._context.clock.now()) if tool.raises_revision else 0
-        return Source(backup=backup.id, checksum=checksum, raise_revision_by=raise_by)
+        raise_by = revision_bump(backup, self._context.clock.now()) if tool.raises_revision else 0
+        return RestoreSource(backup=backup.id, checksum=checksum, raise_revision_by=raise_by)
 
-    async def found(self, order: Order) -> Founding:
-        """Make this machine the only member of a new cluster, with the backup of an order."""
+    async def restore_alone(self, order: RestoreOrder) -> InitialCluster:
+        """Restore the backup of an order, and return a single-member initial cluster."""
         member = self._context.options.member
-        founder = Founder(member.name, member.peer_url)
+        only_member = InitialMember(member.name, member.peer_url)
         token = new_token()
         if order.backup:
             source = await self.source(await self.find(order.backup))
-            proposal = Proposal(round=0, proposer=founder.name, founders=(founder,), token=token)
+            proposal = BootstrapProposal(
+                round=0, proposer=only_member.name, founders=(only_member,), token=token
+            )
             await self.restore(proposal, source)
-        return Founding(members={founder.name: founder.peer_url}, state="new", token=token)
+        return InitialCluster(
+            members={only_member.name: only_member.peer_url}, state="new", token=token
+        )
 
     async def find(self, backup_id: str) -> Backup:
         """Return a backup by its id. Raises `NotFound`."""
@@ -88,23 +91,23 @@ class Restoring:
             hint="`decube cluster snapshot list` shows the backups",
         )
 
-    async def prepare(self, source: Source) -> None:
-        """Fetch and verify a backup, unless that was done. Raises what the location raises."""
+    async def prepare(self, source: RestoreSource) -> None:
+        """Fetch a backup if necessary, and verify its checksum. Raises `Conflict` if it differs."""
         if await self._fetch(await self.find(source.backup)) != source.checksum:
             raise Conflict(f"the backup {source.backup} differs from that of other machines")
 
     async def _fetch(self, backup: Backup) -> str:
-        """Write the database of a backup to this machine, and return its hash."""
+        """Download the database of a backup, and return its SHA-256."""
         if backup.etcd_version:
-            self._context.programs.fit(Version.parse(backup.etcd_version))
+            self._context.binaries.select_for_data(Version.parse(backup.etcd_version))
         database = self._database(backup.id)
         if not await asyncio.to_thread(database.exists):
             self._directory.mkdir(mode=0o700, exist_ok=True)
             await self._backups.fetch(backup, database)
-        return await asyncio.to_thread(_hash, database)
+        return await asyncio.to_thread(_sha256, database)
 
-    async def restore(self, proposal: Proposal, source: Source) -> None:
-        """Make the backup the data of this machine's member."""
+    async def restore(self, proposal: BootstrapProposal, source: RestoreSource) -> None:
+        """Restore a backup into the local data directory, with the proposal's initial members."""
         options = self._context.options
         restored = options.member.directory / "restored"
         await self.prepare(source)
@@ -114,12 +117,12 @@ class Restoring:
             self._database(source.backup),
             restored,
             name=options.member.name,
-            initial_cluster={one.name: one.peer_url for one in proposal.founders},
+            initial_cluster={member.name: member.peer_url for member in proposal.founders},
             token=proposal.token,
             peer_url=options.member.peer_url,
             raise_revision_by=source.raise_revision_by,
         )
-        await asyncio.to_thread(self._context.disk.put_in_place, restored)
+        await asyncio.to_thread(self._context.disk.install_restored, restored)
         await asyncio.to_thread(shutil.rmtree, restored, ignore_errors=True)
         await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
         _log.warning("restored a backup", id=source.backup)
@@ -132,10 +135,10 @@ class Restoring:
 
 
 def new_token() -> str:
-    """Return a token that no other cluster has, so that their members never mix."""
+    """Return a random `--initial-cluster-token`, so that members of different clusters never mix."""
     return f"decube-{secrets.token_hex(8)}"
 
 
-def _hash(path: Path) -> str:
+def _sha256(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

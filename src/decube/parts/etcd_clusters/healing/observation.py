@@ -11,69 +11,75 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
-from decube.parts.etcd_clusters.healing.plan import Observed
+from decube.parts.etcd_clusters.healing.plan import ObservedMember
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterable
 
     from decube.kit.clock import Clock
-    from decube.parts.etcd_clusters.machines import Machines
-    from decube.parts.etcd_clusters.members.client import EtcdMembers
-    from decube.parts.etcd_clusters.members.messages import Member, MemberId, MemberList
+    from decube.parts.etcd_clusters.machines import GossipView
+    from decube.parts.etcd_clusters.members.client import EtcdGatewayClient
+    from decube.parts.etcd_clusters.members.messages import Member, MemberId, MemberListResponse
 
 _SYSTEM_CLOCK: Final = SystemClock()
 
 
-class Observation:
-    """What one manager knows about the members over time."""
+class LivenessTracker:
+    """Tracks how long each member has been unresponsive.
+
+    A manager starts with an empty record, also when its member becomes the leader. So a false
+    suspicion costs a delay, never a member.
+    """
 
     def __init__(
-        self, members: EtcdMembers, machines: Machines, clock: Clock = _SYSTEM_CLOCK
+        self, etcd: EtcdGatewayClient, machines: GossipView, clock: Clock = _SYSTEM_CLOCK
     ) -> None:
-        self._members = members
+        self._etcd = etcd
         self._machines = machines
         self._clock = clock
         self._dead_since: dict[MemberId, float] = {}
 
-    async def look(self, listed: MemberList, leader: MemberId) -> tuple[Observed, ...]:
-        """Ask all members, and update since when each is silent."""
-        answering = await asyncio.gather(*map(self._answers, listed.members))
-        heard = self._heard()
+    async def probe(
+        self, member_list: MemberListResponse, leader: MemberId
+    ) -> tuple[ObservedMember, ...]:
+        """Probe all members, and return how long each has been dead."""
+        responding = await asyncio.gather(*map(self._responds, member_list.members))
+        heard = self._alive_in_gossip()
         now_s = self._clock.monotonic_s()
         self._dead_since = {
             member.id: self._dead_since.get(member.id, now_s)
-            for member, answers in zip(listed.members, answering, strict=True)
-            if not answers and not heard.intersection(member.peer_urls)
+            for member, responds in zip(member_list.members, responding, strict=True)
+            if not responds and not heard.intersection(member.peer_urls)
         }
         return tuple(
-            Observed(
+            ObservedMember(
                 id=member.id,
                 name=member.name or f"{member.id:x}",
                 is_learner=member.is_learner,
                 is_leader=member.id == leader,
-                answers=answers,
+                responds=responds,
                 dead_s=now_s - self._dead_since.get(member.id, now_s),
             )
-            for member, answers in zip(listed.members, answering, strict=True)
+            for member, responds in zip(member_list.members, responding, strict=True)
         )
 
-    def forget(self) -> None:
-        """Forget all suspicions, because this machine did not look for a while."""
+    def reset(self) -> None:
+        """Forget all suspicions, because this machine has not been probing."""
         self._dead_since.clear()
 
-    def _heard(self) -> set[str]:
-        """Return the peer URLs of machines that gossip hears."""
-        own = self._machines.card.peer_url
-        return {own, *(card.peer_url for card in self._machines.alive())}
+    def _alive_in_gossip(self) -> set[str]:
+        """Return the peer URLs of the machines that are alive in gossip."""
+        own = self._machines.metadata.peer_url
+        return {own, *(peer.peer_url for peer in self._machines.alive())}
 
-    async def _answers(self, member: Member) -> bool:
-        """Return whether etcd answers, on its client port or on its peer port."""
-        if await _any_answer(self._members.status(url) for url in member.client_urls):
+    async def _responds(self, member: Member) -> bool:
+        """Return whether a member responds on its client port or its peer port."""
+        if await _any_succeeds(self._etcd.status(url) for url in member.client_urls):
             return True
-        return await _any_answer(self._members.versions(url) for url in member.peer_urls)
+        return await _any_succeeds(self._etcd.versions(url) for url in member.peer_urls)
 
 
-async def _any_answer(calls: Iterable[Awaitable[object]]) -> bool:
+async def _any_succeeds(calls: Iterable[Awaitable[object]]) -> bool:
     for call in calls:
         try:
             await call

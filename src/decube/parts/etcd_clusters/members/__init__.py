@@ -1,1 +1,1 @@
-"""Calls to the members of an etcd cluster, without gRPC."""
+"""A client of etcd's v3 API that uses the JSON gateway instead of gRPC."""

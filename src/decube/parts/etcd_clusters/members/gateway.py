@@ -1,8 +1,8 @@
-"""One call to one member, through etcd's JSON gateway.
+"""The transport to etcd's JSON gateway: single calls, snapshot streams, and client TLS.
 
-All versions from 3.4 to 3.7 have the gateway on their client port. The manager uses it instead of
-gRPC, whose library alone takes more memory than a manager may have. `http.client` blocks, so each
-call runs in a thread and has a time limit.
+All versions from 3.4 to 3.7 serve the gateway on their client port. The manager uses it instead of
+gRPC, whose library alone exceeds the manager's memory budget. `http.client` blocks, so each call
+runs in a thread and has a timeout.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import msgspec
 
 from decube.kit.errors import Conflict, Invalid, NotFound, Unauthenticated, Unavailable
 from decube.kit.http.connections import new_connection
-from decube.parts.etcd_clusters.members.messages import Refusal
+from decube.parts.etcd_clusters.members.messages import GatewayError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 Result = TypeVar("Result")
 
 OK: Final = 200
-# Codes of gRPC.
-_KINDS: Final[Mapping[int, type[DecubeError]]] = {
+# The error types of gRPC status codes.
+_ERROR_TYPES: Final[Mapping[int, type[DecubeError]]] = {
     3: Invalid,
     5: NotFound,
     6: Conflict,
@@ -38,12 +38,12 @@ _KINDS: Final[Mapping[int, type[DecubeError]]] = {
     11: Invalid,
     16: Unauthenticated,
 }
-# etcd calls these invalid arguments, but another token is the remedy.
-_WITHOUT_TOKEN: Final = ("user name is empty", "revision of auth store is old")
+# etcd reports these as invalid arguments, but a new auth token resolves them.
+_TOKEN_ERRORS: Final = ("user name is empty", "revision of auth store is old")
 
 
-class Target(NamedTuple):
-    """A route of a member, by its client URL."""
+class GatewayTarget(NamedTuple):
+    """The destination of a gateway call: a member's client URL, the path, timeout and auth token."""
 
     url: str
     path: str
@@ -52,26 +52,30 @@ class Target(NamedTuple):
 
 
 class Gateway:
-    """Calls members. Everything that a network or a restart can cause is `Unavailable`."""
+    """Sends requests to etcd's JSON gateway. Network failures are raised as `Unavailable`."""
 
     def __init__(self, tls: ClientTls | None = None) -> None:
         self._tls = tls
 
     async def call(
-        self, target: Target, request: Mapping[str, object] | None, answer: type[Result]
+        self,
+        target: GatewayTarget,
+        request: Mapping[str, object] | None,
+        response_type: type[Result],
     ) -> Result:
-        """Send a request, or read a page, and decode the answer.
+        """POST a request, or GET without one, and decode the response.
 
-        Raises the kind of error that etcd returned, with its text in `details["said"]`.
+        Raises the error type that matches etcd's status code, with etcd's message in
+        `details["said"]`.
         """
         body = None if request is None else msgspec.json.encode(request)
         # msgspec crashes if two threads are the first to decode the same type.
-        status, text = await asyncio.to_thread(self._exchange, target, body)
+        status, content = await asyncio.to_thread(self._exchange, target, body)
         if status != OK:
-            raise refusal(target.url, status, text)
-        return decode(target.url, text, answer)
+            raise error_from_http(target.url, status, content)
+        return decode(target.url, content, response_type)
 
-    def _exchange(self, target: Target, body: bytes | None) -> tuple[int, bytes]:
+    def _exchange(self, target: GatewayTarget, body: bytes | None) -> tuple[int, bytes]:
         connection = self.connect(target)
         try:
             response = send(connection, target, body)
@@ -81,7 +85,7 @@ class Gateway:
         finally:
             connection.close()
 
-    def connect(self, target: Target) -> http.client.HTTPConnection:
+    def connect(self, target: GatewayTarget) -> http.client.HTTPConnection:
         """Return a connection that opens with its first request."""
         parts = urlsplit(target.url)
         if parts.hostname is None:
@@ -93,9 +97,9 @@ class Gateway:
 
 
 def send(
-    connection: http.client.HTTPConnection, target: Target, body: bytes | None
+    connection: http.client.HTTPConnection, target: GatewayTarget, body: bytes | None
 ) -> http.client.HTTPResponse:
-    """Send a request and return the beginning of the response."""
+    """Send a request, and return the response with its body unread."""
     headers = {"Content-Type": "application/json"}
     if target.token:
         headers["Authorization"] = target.token
@@ -104,32 +108,32 @@ def send(
     return connection.getresponse()
 
 
-def decode(url: str, text: bytes, answer: type[Result]) -> Result:
-    """Read the JSON of an answer."""
+def decode(url: str, content: bytes, response_type: type[Result]) -> Result:
+    """Decode a JSON response. Raises `Unavailable` if it is malformed."""
     try:
-        return msgspec.json.decode(text, type=answer, strict=False)
+        return msgspec.json.decode(content, type=response_type, strict=False)
     except msgspec.DecodeError as error:
         raise Unavailable(f"{url} did not answer like an etcd member: {error}") from error
 
 
-def refusal(url: str, status: int, text: bytes) -> DecubeError:
-    """Return the error in a response."""
+def error_from_http(url: str, status: int, content: bytes) -> DecubeError:
+    """Convert an HTTP error response to a `DecubeError`."""
     try:
-        return error_of(url, msgspec.json.decode(text, type=Refusal, strict=False))
+        return error_from_status(url, msgspec.json.decode(content, type=GatewayError, strict=False))
     except msgspec.DecodeError:
         return Unavailable(f"{url} answered with HTTP status {status}")
 
 
-def error_of(url: str, refused: Refusal) -> DecubeError:
-    """Return the error that etcd describes."""
-    said = refused.message or refused.error
-    kind = _KINDS.get(refused.code, Unavailable)
-    if said.endswith(_WITHOUT_TOKEN):
-        kind = Unauthenticated
-    return kind(f"{url}: {said}", said=said)
+def error_from_status(url: str, error: GatewayError) -> DecubeError:
+    """Convert etcd's gRPC status to a `DecubeError`."""
+    message = error.message or error.error
+    error_type = _ERROR_TYPES.get(error.code, Unavailable)
+    if message.endswith(_TOKEN_ERRORS):
+        error_type = Unauthenticated
+    return error_type(f"{url}: {message}", said=message)
 
 
 def unreachable(url: str, error: Exception) -> Unavailable:
-    """Return the error for a member that did not answer."""
+    """Return the `Unavailable` error for a member that could not be reached."""
     reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
     return Unavailable(f"cannot reach {url}: {reason.lower()}", unreachable=True)

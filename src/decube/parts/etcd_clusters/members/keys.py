@@ -1,7 +1,8 @@
-"""Keys that the managers of a cluster share, below `/decube/cluster/`.
+"""The etcd keys that a cluster's managers share, below `/decube/cluster/`.
 
-`settings` is one JSON document, changed by comparing its revision. `lock` belongs to the manager
-that changes the cluster; it ends with its lease.
+`settings` is one JSON document, updated by compare-and-swap. `lock` lets one manager at a time
+change the cluster. It is a leased key: if the lease cannot be renewed in time, the work under the
+lock is cancelled by the manager's own clock, before etcd expires the lease.
 """
 
 from __future__ import annotations
@@ -12,12 +13,17 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Conflict
-from decube.parts.etcd_clusters.members.messages import Answer, LeaseGranted, Range, TxnAnswer
+from decube.parts.etcd_clusters.members.messages import (
+    EtcdResponse,
+    LeaseGrantResponse,
+    RangeResponse,
+    TxnResponse,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from decube.parts.etcd_clusters.members.client import EtcdMembers
+    from decube.parts.etcd_clusters.members.client import EtcdGatewayClient
 
 PREFIX: Final = b"/decube/cluster/"
 SETTINGS: Final = PREFIX + b"settings"
@@ -27,109 +33,109 @@ _TRIES_MAX: Final = 10
 
 
 class SharedSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What administrators decided for the whole cluster."""
+    """The cluster-wide settings that administrators change with `decube cluster` commands."""
 
-    # The number of members that the cluster should have; 0: as the machines' own settings say.
+    # The desired number of members, or 0 to use the machines' own configuration.
     size: int = 0
-    # Who stopped automatic changes, and when; empty while they are allowed.
+    # Who paused automatic changes and when, or "" if they are not paused.
     paused: str = ""
-    # The version that all members should run; empty: each its own.
+    # The desired etcd version, or "" if each member keeps its own.
     version: str = ""
     # When a member was last removed automatically (RFC 3339).
     healed_at: str = ""
 
 
 class SharedKeys:
-    """The keys of one cluster, through one of its members."""
+    """Reads and writes the managers' shared keys and leases through one etcd member."""
 
-    def __init__(self, members: EtcdMembers, url: str) -> None:
-        self._members = members
+    def __init__(self, etcd: EtcdGatewayClient, url: str) -> None:
+        self._etcd = etcd
         self._url = url
 
     async def settings(self) -> SharedSettings:
-        """Read the settings. An unknown field is of a newer version."""
+        """Read the shared settings. Unknown fields, from newer releases, are ignored."""
         settings, _ = await self._read_settings()
         return settings
 
     async def change_settings(
         self, change: Callable[[SharedSettings], SharedSettings]
     ) -> SharedSettings:
-        """Apply a change to the present settings. Raises `Conflict` if they keep changing."""
+        """Update the shared settings by compare-and-swap. Raises `Conflict` after too many races."""
         for _ in range(_TRIES_MAX):
-            present, revision = await self._read_settings()
-            wanted = change(present)
+            current, revision = await self._read_settings()
+            desired = change(current)
             unchanged = {
-                "key": _text(SETTINGS),
+                "key": _base64(SETTINGS),
                 "target": "MOD",
                 "result": "EQUAL",
                 "mod_revision": str(revision),
             }
-            value = msgspec.json.encode(wanted)
-            put = {"request_put": {"key": _text(SETTINGS), "value": _text(value)}}
+            value = msgspec.json.encode(desired)
+            put = {"request_put": {"key": _base64(SETTINGS), "value": _base64(value)}}
             if await self._txn(unchanged, put):
-                return wanted
+                return desired
         raise Conflict("the settings of the cluster keep changing: try again")
 
     async def _read_settings(self) -> tuple[SharedSettings, int]:
-        found = await self.get(SETTINGS)
-        if not found.kvs:
+        response = await self.get(SETTINGS)
+        if not response.kvs:
             return SharedSettings(), 0
-        (row,) = found.kvs
+        (row,) = response.kvs
         return msgspec.json.decode(row.value, type=SharedSettings), row.mod_revision
 
-    async def get(self, key: bytes, end: bytes = b"", *, limit: int = 0) -> Range:
+    async def get(self, key: bytes, end: bytes = b"", *, limit: int = 0) -> RangeResponse:
         """Read a key, or a range of keys."""
-        request = {"key": _text(key), "range_end": _text(end), "limit": str(limit)}
-        return await self._members.call(self._url, "/v3/kv/range", request, Range)
+        request = {"key": _base64(key), "range_end": _base64(end), "limit": str(limit)}
+        return await self._etcd.call(self._url, "/v3/kv/range", request, RangeResponse)
 
     async def put(self, key: bytes, value: bytes) -> None:
         """Write a key."""
-        request = {"key": _text(key), "value": _text(value)}
-        await self._members.call(self._url, "/v3/kv/put", request, Answer)
+        request = {"key": _base64(key), "value": _base64(value)}
+        await self._etcd.call(self._url, "/v3/kv/put", request, EtcdResponse)
 
     async def delete(self, key: bytes, end: bytes = b"") -> None:
         """Delete a key, or a range of keys."""
-        request = {"key": _text(key), "range_end": _text(end)}
-        await self._members.call(self._url, "/v3/kv/deleterange", request, Answer)
+        request = {"key": _base64(key), "range_end": _base64(end)}
+        await self._etcd.call(self._url, "/v3/kv/deleterange", request, EtcdResponse)
 
     async def grant(self, ttl_s: int) -> int:
         """Create a lease."""
         request = {"TTL": str(ttl_s)}
-        return (await self._members.call(self._url, "/v3/lease/grant", request, LeaseGranted)).id
+        return (await self._etcd.call(self._url, "/v3/lease/grant", request, LeaseGrantResponse)).id
 
     async def renew(self, lease: int) -> bool:
         """Renew a lease. Returns whether it still exists."""
-        answer = await self._members.call(
-            self._url, "/v3/lease/keepalive", {"ID": str(lease)}, LeaseRenewed
+        response = await self._etcd.call(
+            self._url, "/v3/lease/keepalive", {"ID": str(lease)}, LeaseKeepAliveResponse
         )
-        return answer.result.ttl > 0
+        return response.result.ttl > 0
 
     async def revoke(self, lease: int) -> None:
-        """End a lease, and delete its keys."""
-        await self._members.call(self._url, "/v3/lease/revoke", {"ID": str(lease)}, Answer)
+        """Revoke a lease, which deletes its keys."""
+        await self._etcd.call(self._url, "/v3/lease/revoke", {"ID": str(lease)}, EtcdResponse)
 
     async def create(self, key: bytes, value: bytes, lease: int) -> bool:
-        """Write a key that does not exist. Returns whether it did so."""
+        """Create a leased key unless it exists. Return whether it was created."""
         absent = {
-            "key": _text(key),
+            "key": _base64(key),
             "target": "CREATE",
             "result": "EQUAL",
             "create_revision": "0",
         }
-        content = {"key": _text(key), "value": _text(value), "lease": str(lease)}
+        content = {"key": _base64(key), "value": _base64(value), "lease": str(lease)}
         return await self._txn(absent, {"request_put": content})
 
     async def _txn(self, compare: Mapping[str, str], success: Mapping[str, object]) -> bool:
         request = {"compare": [compare], "success": [success]}
-        answer = await self._members.call(self._url, "/v3/kv/txn", request, TxnAnswer)
-        return answer.succeeded
+        response = await self._etcd.call(self._url, "/v3/kv/txn", request, TxnResponse)
+        return response.succeeded
 
 
-class LeaseRenewed(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to a renewal, which the gateway wraps because the call is a stream."""
+class LeaseKeepAliveResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """The response to a lease keep-alive, which the gateway wraps because the RPC is a stream."""
 
-    result: LeaseGranted = LeaseGranted()
+    result: LeaseGrantResponse = LeaseGrantResponse()
 
 
-def _text(data: bytes) -> str:
+def _base64(data: bytes) -> str:
     return base64.b64encode(data).decode()

@@ -30,26 +30,30 @@ _SYSTEM_CLOCK: Final = SystemClock()
 async def cluster_lock(
     keys: SharedKeys, holder: str, purpose: str, clock: Clock = _SYSTEM_CLOCK
 ) -> AsyncIterator[None]:
-    """Hold the lock in the block. Raises `Conflict` if another manager holds it.
+    """Hold the cluster lock during a block. Raises `Conflict` if another manager holds it.
 
-    Raises `Unavailable` in the block's place if the lock was lost while it ran.
+    If the lock is lost, the block is cancelled and `Unavailable` is raised.
     """
-    asked_s = clock.monotonic_s()
+    requested_s = clock.monotonic_s()
     lease = await keys.grant(TTL_S)
-    limit: asyncio.Timeout | None = None
+    deadline: asyncio.Timeout | None = None
     try:
         if not await keys.create(LOCK, f"{holder}: {purpose}".encode(), lease):
-            found = await keys.get(LOCK)
-            held = found.kvs[0].value.decode(errors="replace") if found.kvs else "another manager"
+            response = await keys.get(LOCK)
+            held = (
+                response.kvs[0].value.decode(errors="replace")
+                if response.kvs
+                else "another manager"
+            )
             raise Conflict(f"the cluster is being changed by {held}")
-        async with asyncio.timeout(None) as limit:
-            renewing = asyncio.create_task(_renew(keys, lease, limit, asked_s, clock))
+        async with asyncio.timeout(None) as deadline:
+            renewing = asyncio.create_task(_renew(keys, lease, deadline, requested_s, clock))
             try:
                 yield
             finally:
                 renewing.cancel()
     except TimeoutError:
-        if limit is None or not limit.expired():
+        if deadline is None or not deadline.expired():
             raise
         raise Unavailable(f"the lock of the cluster was lost during: {purpose}") from None
     finally:
@@ -58,18 +62,18 @@ async def cluster_lock(
 
 
 async def _renew(
-    keys: SharedKeys, lease: int, limit: asyncio.Timeout, renewed_s: float, clock: Clock
+    keys: SharedKeys, lease: int, deadline: asyncio.Timeout, renewed_s: float, clock: Clock
 ) -> None:
-    """Move the limit of the work with each renewal."""
+    """Keep the lock's lease alive, and extend the deadline of the block with each renewal."""
     loop = asyncio.get_running_loop()
     while True:
-        limit.reschedule(loop.time() + _SAFE_S - (clock.monotonic_s() - renewed_s))
+        deadline.reschedule(loop.time() + _SAFE_S - (clock.monotonic_s() - renewed_s))
         await clock.sleep(_RENEWAL_S)
-        asked_s = clock.monotonic_s()
+        requested_s = clock.monotonic_s()
         try:
             if not await keys.renew(lease):
-                limit.reschedule(loop.time())
+                deadline.reschedule(loop.time())
                 return
         except Unavailable:
             continue
-        renewed_s = asked_s
+        renewed_s = requested_s

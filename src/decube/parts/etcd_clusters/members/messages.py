@@ -1,7 +1,7 @@
-"""What etcd members answer, as their JSON gateway writes it.
+"""etcd's response messages, as its JSON gateway encodes them.
 
-The gateway writes 64-bit numbers as text and bytes as base64, and leaves out zeros. Decode with
-`strict=False`. Unknown fields are ignored: each version of etcd has more of them.
+The gateway writes 64-bit integers as strings and bytes as base64, and omits zero values. Decode
+with `strict=False`. Unknown fields are ignored, because each etcd version adds some.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ MemberId = NewType("MemberId", int)
 NO_MEMBER = MemberId(0)
 
 
-class Header(msgspec.Struct, frozen=True, kw_only=True):
-    """The member that answered, and the state of the cluster as it knows it."""
+class ResponseHeader(msgspec.Struct, frozen=True, kw_only=True):
+    """etcd's `ResponseHeader`: the responding member, and its revision and Raft term."""
 
     cluster_id: int = 0
     member_id: MemberId = NO_MEMBER
@@ -24,10 +24,10 @@ class Header(msgspec.Struct, frozen=True, kw_only=True):
     raft_term: int = 0
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """An answer without a content of its own."""
+class EtcdResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """An etcd response of which only the header is read."""
 
-    header: Header = Header()
+    header: ResponseHeader = ResponseHeader()
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,27 +40,27 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     is_learner: bool = msgspec.field(name="isLearner", default=False)
 
 
-class MemberList(Answer, frozen=True, kw_only=True):
-    """All members, also as the answer to a change of them."""
+class MemberListResponse(EtcdResponse, frozen=True, kw_only=True):
+    """The response to listing, promoting, updating or removing members."""
 
     members: tuple[Member, ...] = ()
 
 
-class MemberAdded(MemberList, frozen=True, kw_only=True):
-    """The new member, and all members with it."""
+class MemberAddResponse(MemberListResponse, frozen=True, kw_only=True):
+    """The response to adding a member: the new member, and the new member list."""
 
     member: Member
 
 
 class DowngradeInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A downgrade that the cluster prepares."""
+    """Whether a downgrade is enabled, and its target version."""
 
     enabled: bool = False
     target_version: str = ""
 
 
-class Status(Answer, frozen=True, kw_only=True, rename="camel"):
-    """The state of one member."""
+class StatusResponse(EtcdResponse, frozen=True, kw_only=True, rename="camel"):
+    """The response to etcd's `StatusResponse` RPC: a member's version, database size and Raft state."""
 
     version: str = ""
     storage_version: str = ""
@@ -83,14 +83,14 @@ class Alarm(msgspec.Struct, frozen=True, kw_only=True):
     alarm: str = "NONE"
 
 
-class Alarms(Answer, frozen=True, kw_only=True):
-    """The alarms of all members."""
+class AlarmResponse(EtcdResponse, frozen=True, kw_only=True):
+    """The response to etcd's `Alarm` RPC."""
 
     alarms: tuple[Alarm, ...] = ()
 
 
 class KeyValue(msgspec.Struct, frozen=True, kw_only=True):
-    """A key with its value."""
+    """An etcd key with its value and revisions."""
 
     key: bytes = b""
     value: bytes = b""
@@ -99,56 +99,56 @@ class KeyValue(msgspec.Struct, frozen=True, kw_only=True):
     lease: int = 0
 
 
-class Range(Answer, frozen=True, kw_only=True):
-    """Keys with their values."""
+class RangeResponse(EtcdResponse, frozen=True, kw_only=True):
+    """The response to etcd's `RangeResponse` RPC."""
 
     kvs: tuple[KeyValue, ...] = ()
     count: int = 0
 
 
-class TxnAnswer(Answer, frozen=True, kw_only=True):
-    """Whether the conditions of a transaction were true."""
+class TxnResponse(EtcdResponse, frozen=True, kw_only=True):
+    """The response to etcd's `Txn` RPC: whether its comparisons succeeded."""
 
     succeeded: bool = False
 
 
-class LeaseGranted(Answer, frozen=True, kw_only=True):
-    """A new lease."""
+class LeaseGrantResponse(EtcdResponse, frozen=True, kw_only=True):
+    """The id and TTL of a granted or renewed lease."""
 
     id: int = msgspec.field(name="ID", default=0)
     ttl: int = msgspec.field(name="TTL", default=0)
 
 
-class Token(Answer, frozen=True, kw_only=True):
-    """A session of a user."""
+class AuthenticateResponse(EtcdResponse, frozen=True, kw_only=True):
+    """The response to etcd's `Authenticate` RPC."""
 
     token: str = ""
 
 
-class Refusal(msgspec.Struct, frozen=True, kw_only=True):
-    """An error: a code of gRPC, and etcd's text. etcd 3.4 has the text in both fields."""
+class GatewayError(msgspec.Struct, frozen=True, kw_only=True):
+    """An error response: a gRPC status code and etcd's message, which etcd 3.4 repeats in `error`."""
 
     code: int = 2
     message: str = ""
     error: str = ""
 
 
-class Versions(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer of `/version`. `storage` exists since etcd 3.6."""
+class VersionResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """The response of `/version`. `storage` exists since etcd 3.6."""
 
     etcdserver: str = ""
     etcdcluster: str = ""
     storage: str = ""
 
 
-class SnapshotPiece(msgspec.Struct, frozen=True, kw_only=True):
-    """A part of a member's database."""
+class SnapshotChunk(msgspec.Struct, frozen=True, kw_only=True):
+    """A chunk of a snapshot stream."""
 
     blob: bytes = b""
 
 
 class SnapshotLine(msgspec.Struct, frozen=True, kw_only=True):
-    """A line of the stream of a snapshot: a part, or the error that ended it."""
+    """One JSON line of a snapshot stream: a chunk, or the error that ended the stream."""
 
-    result: SnapshotPiece = SnapshotPiece()
-    error: Refusal | None = None
+    result: SnapshotChunk = SnapshotChunk()
+    error: GatewayError | None = None

@@ -13,21 +13,21 @@ if TYPE_CHECKING:
 
 
 class ClientTls:
-    """The CA of the members, and a client certificate."""
+    """The CA and client certificate for connecting to etcd. Reloads them when the files change."""
 
     def __init__(self, ca_file: Path | None, cert_file: Path | None, key_file: Path | None) -> None:
         self.ca_file = ca_file
         self.cert_file, self.key_file = cert_file, key_file
-        self._signature: tuple[int, ...] = ()
+        self._mtimes: tuple[int, ...] = ()
         self._context: ssl.SSLContext | None = None
 
     def context(self) -> ssl.SSLContext:
-        """Return the context for a new connection. Raises `Invalid` without usable files."""
+        """Return the TLS context for a new connection. Raises `Invalid` without usable files."""
         try:
             files = (self.ca_file, self.cert_file, self.key_file)
-            signature = tuple(path.stat().st_mtime_ns for path in files if path is not None)
-            if self._context is None or signature != self._signature:
-                self._context, self._signature = self._read(), signature
+            mtimes = tuple(path.stat().st_mtime_ns for path in files if path is not None)
+            if self._context is None or mtimes != self._mtimes:
+                self._context, self._mtimes = self._read(), mtimes
         except (OSError, ssl.SSLError) as error:
             if self._context is None:
                 reason = system_reason(error)

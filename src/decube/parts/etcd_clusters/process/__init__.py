@@ -1,1 +1,1 @@
-"""The etcd process of this machine."""
+"""Runs etcd and helper programs as child processes."""

@@ -1,4 +1,4 @@
-"""Finds an etcd program, and the versions of etcd's programs."""
+"""Locates an etcd binary, and reads the versions of `etcd`, `etcdctl` and `etcdutl`."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ import msgspec
 from decube.kit.errors import Invalid, NotFound, Unimplemented, system_reason
 
 # Where packages and etcd's own installation guide put it.
-_USUAL_PLACES: Final = ("/usr/local/bin/etcd", "/usr/bin/etcd", "/opt/etcd/etcd", "/opt/bin/etcd")
-_ANSWER_S_MAX: Final = 20.0
+_DEFAULT_PATHS: Final = ("/usr/local/bin/etcd", "/usr/bin/etcd", "/opt/etcd/etcd", "/opt/bin/etcd")
+_VERSION_S_MAX: Final = 20.0
 _TOOL: Final = re.compile(r"etcd(ctl|utl)")
 _VERSION: Final = re.compile(r"(?im)^etcd(?:utl|ctl)? version:\s*(\d+)\.(\d+)\.(\d+)")
 
 
 class Version(msgspec.Struct, frozen=True, order=True):
-    """A version of etcd, without the suffix of a pre-release."""
+    """An etcd version, without a pre-release suffix."""
 
     major: int
     minor: int
@@ -34,17 +34,17 @@ class Version(msgspec.Struct, frozen=True, order=True):
 
     @property
     def line(self) -> str:
-        """Major and minor version, such as 3.6."""
+        """The minor version as a string, such as "3.6"."""
         return f"{self.major}.{self.minor}"
 
     @property
     def minor_line(self) -> Version:
-        """The first release of this minor version."""
+        """This version with the patch number 0."""
         return Version(self.major, self.minor)
 
     @classmethod
     def parse(cls, text: str) -> Version:
-        """Read `3.7.1`, `v3.7` or `3.6.0-rc.1`. Raises `ValueError`."""
+        """Parse `3.7.1`, `v3.7` or `3.6.0-rc.1`. Raises `ValueError`."""
         numbers = text.strip().removeprefix("v").partition("-")[0].split(".")
         if len(numbers) not in (2, 3) or not all(part.isdecimal() for part in numbers):
             raise ValueError(f'"{text}" is not a version such as 3.7.1')
@@ -55,18 +55,18 @@ OLDEST: Final = Version(3, 4)
 
 
 class EtcdBinary(msgspec.Struct, frozen=True):
-    """An etcd program."""
+    """The path and version of an etcd binary."""
 
     path: Path
     version: Version
 
 
-async def find_binary(wanted: Path | None) -> EtcdBinary:
-    """Return the program at a path; without one, the first on PATH or in the usual places.
+async def find_binary(configured: Path | None) -> EtcdBinary:
+    """Return the etcd binary at a path, or else the first in PATH or in a default location.
 
     Raises `NotFound`, `Invalid` if it is not etcd, and `Unimplemented` for a version before 3.4.
     """
-    path = wanted or _search()
+    path = configured or _search()
     if path is None:
         raise NotFound(
             "there is no program `etcd` on this machine",
@@ -80,54 +80,54 @@ async def find_binary(wanted: Path | None) -> EtcdBinary:
 
 
 def _search() -> Path | None:
-    found = shutil.which("etcd")
-    if found is not None:
-        return Path(found)
-    usual = (Path(place) for place in _USUAL_PLACES)
-    return next((path for path in usual if os.access(path, os.X_OK)), None)
+    on_path = shutil.which("etcd")
+    if on_path is not None:
+        return Path(on_path)
+    defaults = (Path(path) for path in _DEFAULT_PATHS)
+    return next((path for path in defaults if os.access(path, os.X_OK)), None)
 
 
 def read_version(program: Path) -> Version:
-    """Ask `etcd`, `etcdctl` or `etcdutl` for its version, once for each state of its file.
+    """Run `etcd`, `etcdctl` or `etcdutl` for its version, cached until the file changes.
 
     Blocks. Raises `Invalid`.
     """
-    found = Path(shutil.which(program) or program)
+    path = Path(shutil.which(program) or program)
     try:
-        about = found.stat()
+        stat = path.stat()
     except OSError as error:
         raise Invalid(f"cannot run {program}: {system_reason(error)}", field="binary") from error
-    return _ask(found, (about.st_ino, about.st_size, about.st_mtime_ns))
+    return _run_for_version(path, (stat.st_ino, stat.st_size, stat.st_mtime_ns))
 
 
 @functools.lru_cache(maxsize=64)
-def _ask(program: Path, _state: tuple[int, ...]) -> Version:
+def _run_for_version(program: Path, _file_identity: tuple[int, ...]) -> Version:
     argument = "version" if _TOOL.match(program.name) else "--version"
     try:
-        done = subprocess.run(  # noqa: S603 - the programs of etcd that the user has installed
+        result = subprocess.run(  # noqa: S603 - the programs of etcd that the user has installed
             [program, argument],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             check=False,
-            timeout=_ANSWER_S_MAX,
+            timeout=_VERSION_S_MAX,
             env=environment(),
         )
     except subprocess.TimeoutExpired:
         raise Invalid(f"{program} {argument} does not end: is it etcd?", field="binary") from None
     except OSError as error:
         raise Invalid(f"cannot run {program}: {system_reason(error)}", field="binary") from error
-    found = _VERSION.search(done.stdout.decode(errors="replace"))
-    if found is None:
+    match = _VERSION.search(result.stdout.decode(errors="replace"))
+    if match is None:
         raise Invalid(f"{program} is not etcd: it does not print its version", field="binary")
-    return Version(*(int(number) for number in found.groups()))
+    return Version(*(int(number) for number in match.groups()))
 
 
 def environment() -> dict[str, str]:
-    """Return the variables for a program of etcd, without those that would be settings."""
-    others = {
+    """Return the environment for etcd's programs, without variables that would configure them."""
+    inherited = {
         name: value
         for name, value in os.environ.items()
         if not name.startswith(("ETCD_", "ETCDCTL_", "ETCDUTL_"))
     }
-    return {**others, "ETCDCTL_API": "3"}
+    return {**inherited, "ETCDCTL_API": "3"}

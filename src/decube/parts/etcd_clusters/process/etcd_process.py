@@ -1,9 +1,8 @@
-"""The etcd process: started, or adopted from an earlier manager.
+"""Starts the etcd process, or adopts one that an earlier manager left running.
 
-etcd runs in its own session and writes its log to a file, so it survives the manager. The file
-`etcd.pid` identifies it, with the start time that the kernel reports, because another process can
-get the same pid. A manager that starts while etcd runs adopts it: no restart, no second etcd on the
-same data.
+etcd runs in its own session and logs to a file, so it survives the manager. `etcd.pid` identifies
+it by pid and kernel start time, because pids are reused. Adopting it avoids both a restart and a
+second etcd on the same data.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ STOP_S_MAX: Final = 10.0
 _START_TIME_FIELD: Final = 19
 
 
-class _Record(msgspec.Struct, frozen=True):
+class _PidFile(msgspec.Struct, frozen=True):
     """The content of `etcd.pid`."""
 
     pid: int
@@ -41,14 +40,14 @@ class _Record(msgspec.Struct, frozen=True):
     binary: str
     version: str
     arguments: tuple[str, ...]
-    # The hash of the CAs that it read; it reads them only once. Empty: unknown.
+    # The hash of the trusted CAs, which etcd reads only at its start. "" if unknown.
     trusted: str = ""
 
 
 class EtcdProcess:
-    """A running etcd. `code` is its exit code, once it ended and if this process started it."""
+    """A running etcd. `code` is its exit code, known only if this manager started it."""
 
-    def __init__(self, record: _Record, child: subprocess.Popen[bytes] | None) -> None:
+    def __init__(self, record: _PidFile, child: subprocess.Popen[bytes] | None) -> None:
         self.pid = record.pid
         self.version = record.version
         self.binary = record.binary
@@ -57,9 +56,9 @@ class EtcdProcess:
         self.adopted = child is None
         self.code: int | None = None
         self._child = child
-        self._ended = asyncio.Event()
-        self._descriptor = os.pidfd_open(record.pid)
-        asyncio.get_running_loop().add_reader(self._descriptor, self._notice_end)
+        self._exited = asyncio.Event()
+        self._pidfd = os.pidfd_open(record.pid)
+        asyncio.get_running_loop().add_reader(self._pidfd, self._on_exit)
 
     @classmethod
     def start(
@@ -82,9 +81,9 @@ class EtcdProcess:
             raise Invalid(f"cannot run {binary.path}: {system_reason(error)}") from error
         finally:
             os.close(descriptor)
-        record = _Record(
+        record = _PidFile(
             child.pid,
-            _start_time(child.pid, ended=True),
+            _start_time(child.pid, allow_zombie=True),
             str(binary.path),
             str(binary.version),
             tuple(arguments),
@@ -99,7 +98,7 @@ class EtcdProcess:
     def adopt(cls, directory: Path) -> Self | None:
         """Return the etcd that an earlier manager left running, None if there is none."""
         try:
-            record = msgspec.json.decode((directory / PID_FILE).read_bytes(), type=_Record)
+            record = msgspec.json.decode((directory / PID_FILE).read_bytes(), type=_PidFile)
             if record.started and _start_time(record.pid) == record.started:
                 # A manager that was killed while it copied the data has left it stopped.
                 os.kill(record.pid, signal.SIGCONT)
@@ -109,19 +108,19 @@ class EtcdProcess:
         return None
 
     async def wait(self) -> None:
-        """Wait until it ended. Several tasks can wait."""
-        await self._ended.wait()
+        """Wait until the process has exited. Several tasks can wait."""
+        await self._exited.wait()
 
-    def _notice_end(self) -> None:
-        asyncio.get_running_loop().remove_reader(self._descriptor)
+    def _on_exit(self) -> None:
+        asyncio.get_running_loop().remove_reader(self._pidfd)
         if self._child is not None:
             self.code = self._child.wait()
-        os.close(self._descriptor)
-        self._descriptor = -1
-        self._ended.set()
+        os.close(self._pidfd)
+        self._pidfd = -1
+        self._exited.set()
 
     async def stop(self, *, within_s: float = STOP_S_MAX) -> None:
-        """End it: politely, and by force after this time. Its data survives both."""
+        """Send SIGTERM, and SIGKILL after `within_s`. etcd's data survives both."""
         self._signal(signal.SIGTERM)
         try:
             async with asyncio.timeout(within_s):
@@ -130,16 +129,16 @@ class EtcdProcess:
             self._signal(signal.SIGKILL)
             await self.wait()
 
-    def _signal(self, number: signal.Signals) -> None:
-        if self._descriptor >= 0:
+    def _signal(self, signal_number: signal.Signals) -> None:
+        if self._pidfd >= 0:
             try:
-                signal.pidfd_send_signal(self._descriptor, number)
+                signal.pidfd_send_signal(self._pidfd, signal_number)
             except ProcessLookupError:
                 return
 
     @property
-    def ending(self) -> str:
-        """How it ended, in words."""
+    def exit_description(self) -> str:
+        """A description of how the process exited, for logs and status."""
         if self.code is None:
             return "it ended"
         if self.code < 0:
@@ -147,15 +146,15 @@ class EtcdProcess:
         return f"it exited with {self.code}"
 
 
-def _start_time(pid: int, *, ended: bool = False) -> str:
-    """Return the start time of a process in ticks since boot, and the boot.
+def _start_time(pid: int, *, allow_zombie: bool = False) -> str:
+    """Return the boot id and a process's start time in ticks, which identify it uniquely.
 
-    Raises `OSError` if there is none. With `ended` it can be a child that has ended already.
+    Raises `OSError` if there is no such process. A zombie counts only with `allow_zombie`.
     """
     with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:  # noqa: PTH123
         # The name, in parentheses, can contain blanks.
         fields = file.read().rpartition(")")[2].split()
-    if fields[0] in "ZX" and not ended:
+    if fields[0] in "ZX" and not allow_zombie:
         raise ProcessLookupError(pid)
     with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:  # noqa: PTH123
         return f"{file.read().strip()}/{fields[_START_TIME_FIELD]}"

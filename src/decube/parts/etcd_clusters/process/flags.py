@@ -1,6 +1,6 @@
-"""The command line of etcd, with the names that its version knows. Pure.
+"""Builds etcd's command line. Pure.
 
-Unknown flags end etcd, and each minor version renamed some.
+etcd exits on an unknown flag, and each minor version has renamed some.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.etcd_clusters.process.options import (
-        Founding,
+        InitialCluster,
         MemberOptions,
         TlsFiles,
         Tuning,
@@ -25,8 +25,10 @@ _PRE_VOTE_DEFAULT: Final = Version(3, 5)
 _HASH_CHECK: Final = Version(3, 5, 5)
 
 
-def command_line(member: MemberOptions, founding: Founding | None, version: Version) -> list[str]:
-    """Return the arguments of etcd. A member with data needs no `founding`."""
+def command_line(
+    member: MemberOptions, initial_cluster: InitialCluster | None, version: Version
+) -> list[str]:
+    """Return etcd's arguments. A member that has data needs no `initial_cluster`."""
     flags = {
         "name": member.name,
         "data-dir": str(member.directory),
@@ -35,31 +37,37 @@ def command_line(member: MemberOptions, founding: Founding | None, version: Vers
         "advertise-client-urls": member.client_url,
         "listen-peer-urls": member.listen_peer_url,
         "initial-advertise-peer-urls": member.peer_url,
-        **_founding(member, founding),
-        **_tls("", member.client_tls),
-        **_tls("peer-", member.peer_tls),
-        **_tuning(member.tuning, version),
+        **_initial_cluster_flags(member, initial_cluster),
+        **_tls_flags("", member.client_tls),
+        **_tls_flags("peer-", member.peer_tls),
+        **_tuning_flags(member.tuning, version),
         **member.tuning.flags,
     }
     return [f"--{name}={value}" for name, value in flags.items() if value != ""]
 
 
 def settings_of(arguments: Iterable[str]) -> set[str]:
-    """Return the arguments that matter to a member with data."""
+    """Return the arguments without the `--initial-*` flags, which a member with data ignores."""
     return {argument for argument in arguments if not argument.startswith("--initial-")}
 
 
-def _founding(member: MemberOptions, founding: Founding | None) -> dict[str, str]:
-    # etcd checks the flag also when it ignores it: our own entry must be there.
-    members = founding.members if founding is not None else {member.name: member.peer_url}
+def _initial_cluster_flags(
+    member: MemberOptions, initial_cluster: InitialCluster | None
+) -> dict[str, str]:
+    # etcd validates the flag even when it ignores it: it must contain this member.
+    members = (
+        initial_cluster.members if initial_cluster is not None else {member.name: member.peer_url}
+    )
     return {
         "initial-cluster": ",".join(f"{name}={url}" for name, url in members.items()),
-        "initial-cluster-state": founding.state if founding is not None else "existing",
-        "initial-cluster-token": founding.token if founding is not None else "",
+        "initial-cluster-state": initial_cluster.state
+        if initial_cluster is not None
+        else "existing",
+        "initial-cluster-token": initial_cluster.token if initial_cluster is not None else "",
     }
 
 
-def _tls(prefix: str, files: TlsFiles | None) -> dict[str, str]:
+def _tls_flags(prefix: str, files: TlsFiles | None) -> dict[str, str]:
     if files is None:
         return {}
     return {
@@ -70,7 +78,7 @@ def _tls(prefix: str, files: TlsFiles | None) -> dict[str, str]:
     }
 
 
-def _tuning(tuning: Tuning, version: Version) -> dict[str, str]:
+def _tuning_flags(tuning: Tuning, version: Version) -> dict[str, str]:
     numbers = {
         "heartbeat-interval": tuning.heartbeat_interval_ms,
         "election-timeout": tuning.election_timeout_ms,
@@ -96,10 +104,10 @@ def _tuning(tuning: Tuning, version: Version) -> dict[str, str]:
         flags["pre-vote"] = str(tuning.pre_vote).lower()
     elif not tuning.pre_vote:
         flags["pre-vote"] = "false"
-    return {**flags, **_renamed(tuning, version)}
+    return {**flags, **_version_specific_flags(tuning, version)}
 
 
-def _renamed(tuning: Tuning, version: Version) -> dict[str, str]:
+def _version_specific_flags(tuning: Tuning, version: Version) -> dict[str, str]:
     """Return the flags whose names depend on the version.
 
     Members compare the hashes of their data after compactions. The check at the start is left out:

@@ -1,10 +1,10 @@
-"""Forwards the log of etcd to the log of the manager.
+"""Forwards etcd's log file to the manager's log.
 
-etcd appends JSON lines to a file. What is not JSON, such as the trace of a panic, is forwarded as
-text. The file is emptied when it is large: etcd continues at its new end.
+etcd appends JSON lines to the file. Other lines, such as the stack trace of a panic, are forwarded
+as text. The file is truncated when it gets large; etcd keeps appending to it.
 
-While a member is away, the others warn about it several times a second. A warning that was logged
-in the last minute is therefore only a detail.
+While a member is down, the others warn about it several times a second. A warning that was already
+logged in the last minute is therefore demoted to the debug level.
 """
 
 from __future__ import annotations
@@ -54,26 +54,26 @@ _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("etcd")
 
 
-class LogForwarding:
-    """The position in one log file. Call `forward` regularly."""
+class LogForwarder:
+    """Tails etcd's log file. Call `forward` regularly."""
 
     def __init__(self, path: Path, clock: Clock = _SYSTEM_CLOCK) -> None:
         self._path = path
         self._clock = clock
         self._logged_s: dict[str, float] = {}
-        self._rest = b""
+        self._partial_line = b""
         self._stopping = False
-        # What an earlier manager left is known already.
+        # Skip the lines that an earlier manager has already forwarded.
         try:
             self._position = path.stat().st_size
         except OSError:
             self._position = 0
         self._is_trace = False
-        # The last lines with a warning or an error, and text that is not JSON, without traces.
-        self.troubles: deque[str] = deque(maxlen=LINES_KEPT)
+        # The latest warnings, errors and non-JSON lines, without stack traces.
+        self.recent_errors: deque[str] = deque(maxlen=LINES_KEPT)
 
     def forward(self, *, stopping: bool = False) -> None:
-        """Log the new lines. What etcd reports while it stops as wanted are details."""
+        """Log the new lines. With `stopping`, they are all demoted to the debug level."""
         self._stopping = stopping
         try:
             with self._path.open("rb+") as file:
@@ -93,10 +93,10 @@ class LogForwarding:
             return
 
     def _split(self, piece: bytes) -> None:
-        *lines, self._rest = (self._rest + piece).split(b"\n")
-        if len(self._rest) > LINE_BYTES_MAX:
-            lines.append(self._rest)
-            self._rest = b""
+        *lines, self._partial_line = (self._partial_line + piece).split(b"\n")
+        if len(self._partial_line) > LINE_BYTES_MAX:
+            lines.append(self._partial_line)
+            self._partial_line = b""
         for line in lines:
             if line.strip():
                 self._log(line)
@@ -108,7 +108,7 @@ class LogForwarding:
             text = line[:LINE_BYTES_MAX].decode(errors="replace")
             self._is_trace |= text.startswith("goroutine ")
             if not self._is_trace:
-                self.troubles.append(text)
+                self.recent_errors.append(text)
             _log.warning(text)
             return
         self._is_trace = False
@@ -121,7 +121,7 @@ class LogForwarding:
         ):
             level = "debug"
         if level not in ("debug", "info"):
-            self.troubles.append(message + _cause(fields))
+            self.recent_errors.append(message + _cause(fields))
         details = {
             name: value
             for name, value in fields.items()
@@ -132,7 +132,9 @@ class LogForwarding:
     def _is_repeated(self, message: str) -> bool:
         now_s = self._clock.monotonic_s()
         recent = {
-            text: at_s for text, at_s in self._logged_s.items() if now_s - at_s < REPEATED_AFTER_S
+            logged: logged_s
+            for logged, logged_s in self._logged_s.items()
+            if now_s - logged_s < REPEATED_AFTER_S
         }
         self._logged_s = recent
         if message in recent:

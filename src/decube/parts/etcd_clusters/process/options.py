@@ -1,4 +1,4 @@
-"""What the etcd process of this machine gets: addresses, certificates, settings."""
+"""The configuration of the local etcd process: addresses, certificates and tuning."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 
 
 class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
-    """The certificates of one port of etcd, which it reads again for each connection."""
+    """The TLS files of one etcd port. etcd reloads the certificate for each connection."""
 
     cert_file: Path
     key_file: Path
@@ -20,7 +20,7 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Tuning(msgspec.Struct, frozen=True, kw_only=True):
-    """Settings of etcd itself. None leaves etcd's default."""
+    """etcd's tuning flags. None keeps etcd's default."""
 
     heartbeat_interval_ms: int | None = None
     election_timeout_ms: int | None = None
@@ -41,7 +41,7 @@ class Tuning(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MemberOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """One member of a cluster. URLs have a scheme and a port."""
+    """The name, directories, URLs and TLS files of an etcd member."""
 
     name: str
     directory: Path
@@ -55,8 +55,8 @@ class MemberOptions(msgspec.Struct, frozen=True, kw_only=True):
     tuning: Tuning = Tuning()
 
 
-class Founding(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster that a member starts with. etcd ignores it once the member has data."""
+class InitialCluster(msgspec.Struct, frozen=True, kw_only=True):
+    """etcd's `--initial-cluster*` flags, which it ignores once the member has data."""
 
     # Peer URLs by member name.
     members: dict[str, str]
@@ -64,12 +64,12 @@ class Founding(msgspec.Struct, frozen=True, kw_only=True):
     token: str = ""
 
 
-def trusted_authorities(member: MemberOptions) -> str:
-    """Return the hash of the CAs that a member trusts, empty without any."""
+def trusted_ca_hash(member: MemberOptions) -> str:
+    """Return a hash of the CA certificates that a member trusts, "" without any."""
     files = {tls.ca_file for tls in (member.client_tls, member.peer_tls) if tls and tls.ca_file}
     if not files:
         return ""
     content = b"".join(path.read_bytes() for path in files if path.exists())
     # Their order does not matter.
-    found = sorted({one.strip() for one in content.split(b"-----END CERTIFICATE-----")})
-    return hashlib.sha256(b"".join(found)).hexdigest()
+    certificates = sorted({pem.strip() for pem in content.split(b"-----END CERTIFICATE-----")})
+    return hashlib.sha256(b"".join(certificates)).hexdigest()

@@ -1,1 +1,1 @@
-"""What a cluster needs over months: versions, space, alarms, certificates and keys."""
+"""Automatic maintenance: healing, alarms, rolling restarts and upgrades, and defragmentation."""

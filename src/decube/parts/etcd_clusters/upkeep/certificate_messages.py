@@ -5,16 +5,16 @@ from __future__ import annotations
 import msgspec
 
 
-class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """The CA, and the hosts that the certificates are for."""
+class IssueRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """The input of the issuer process: the CA's files, and the hosts to issue certificates for."""
 
     certificate: str
     key: str
     hosts: tuple[str, ...]
 
 
-class Issued(msgspec.Struct, frozen=True, kw_only=True):
-    """The names of the new files, or why there are none."""
+class IssueResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """The output of the issuer process: the names of the renewed files, or an error message."""
 
     renewed: tuple[str, ...] = ()
     problem: str = ""

@@ -1,6 +1,6 @@
-"""The process that issues certificates: a request as argument, an answer on its output.
+"""The child process that issues certificates: JSON request as argument, JSON response on stdout.
 
-`cryptography` takes memory that an idle manager should not have.
+It is a separate process so that an idle manager does not hold `cryptography` in memory.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ import msgspec
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.parts.etcd_clusters.certificates import CertificateFiles, renew_certificates
-from decube.parts.etcd_clusters.upkeep.certificate_messages import Issued, Request
+from decube.parts.etcd_clusters.upkeep.certificate_messages import IssueRequest, IssueResponse
 
 
 def main() -> None:
-    """Issue what the request needs, and print the answer."""
-    request = msgspec.json.decode(sys.argv[1], type=Request)
+    """Renew the requested certificates, and print the response."""
+    request = msgspec.json.decode(sys.argv[1], type=IssueRequest)
     ca = CertificateFiles(Path(request.certificate), Path(request.key))
     try:
         renewed = renew_certificates(ca, request.hosts, SystemClock().now())
-        answer = Issued(renewed=tuple(path.name for path in renewed))
+        response = IssueResponse(renewed=tuple(path.name for path in renewed))
     except DecubeError as error:
-        answer = Issued(problem=error.message)
-    sys.stdout.buffer.write(msgspec.json.encode(answer))
+        response = IssueResponse(problem=error.message)
+    sys.stdout.buffer.write(msgspec.json.encode(response))
 
 
 if __name__ == "__main__":

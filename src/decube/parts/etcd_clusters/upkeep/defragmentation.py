@@ -1,7 +1,7 @@
-"""Returns the free space of this machine's database to the disk.
+"""Defragments the local member's database.
 
-etcd blocks while it does this. So it happens only when it is worth it, on one member at a time, and
-the leader is last, after it handed its leadership over.
+etcd blocks meanwhile. So it happens only above a threshold, on one member at a time, and on the
+leader last, after it has transferred leadership.
 """
 
 from __future__ import annotations
@@ -9,69 +9,75 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from decube.parts.etcd_clusters.upkeep.state import hindrance, look
-from decube.parts.etcd_clusters.upkeep.turn import hand_over, in_turn, wait_until_in_sync
+from decube.parts.etcd_clusters.upkeep.state import disruption_blocker, fetch_cluster_state
+from decube.parts.etcd_clusters.upkeep.turn import (
+    run_under_lock,
+    transfer_leadership,
+    wait_until_in_sync,
+)
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.members.messages import Status
+    from decube.parts.etcd_clusters.members.messages import StatusResponse
     from decube.parts.etcd_clusters.options import DefragmentationOptions
     from decube.parts.etcd_clusters.upkeep.state import ClusterState
 
 _SYNC_S_MAX = 120.0
 
 
-def is_worth_it(status: Status | None, options: DefragmentationOptions) -> bool:
-    """Return whether a member's database has enough free space. Pure."""
+def needs_defragmentation(status: StatusResponse | None, options: DefragmentationOptions) -> bool:
+    """Return whether a member's database exceeds the size and free-space thresholds."""
     if status is None or status.db_size < options.size_bytes_min:
         return False
     return status.db_size - status.db_size_in_use >= options.free_share * status.db_size
 
 
-class Defragmentation:
-    """The defragmentation of one machine's member."""
+class Defragmenter:
+    """Defragments the local member when its database has enough free space."""
 
     def __init__(self, context: ManagerContext) -> None:
         self._context = context
         self._options = context.options.defragmentation
 
     async def maintain(self, state: ClusterState) -> str | None:
-        """Defragment if it is worth it. Returns why it waits; None if nothing has to be done."""
-        if not self._is_due() or not is_worth_it(state.own_member.status, self._options):
+        """Defragment if needed. Return why that is blocked, None if it is not needed."""
+        if not self._is_due() or not needs_defragmentation(state.own_member.status, self._options):
             return None
-        if reason := self._wait(state):
+        if reason := self._blocked_reason(state):
             return f"the defragmentation waits: {reason}"
-        await in_turn(self._context, "defragmentation", self._apply)
+        await run_under_lock(self._context, "defragmentation", self._apply)
         return ""
 
     def _is_due(self) -> bool:
         if not self._options.interval_s:
             return False
-        last = self._context.memory.now.defragmented_at
+        last = self._context.state_file.current.defragmented_at
         if not last:
             return True
         since = self._context.clock.now() - datetime.fromisoformat(last)
         return abs(since.total_seconds()) >= self._options.interval_s
 
-    def _wait(self, state: ClusterState) -> str:
-        if reason := hindrance(state):
+    def _blocked_reason(self, state: ClusterState) -> str:
+        if reason := disruption_blocker(state):
             return reason
-        first = [
-            member.name for member in state.others if is_worth_it(member.status, self._options)
+        followers = [
+            member.name
+            for member in state.others
+            if needs_defragmentation(member.status, self._options)
         ]
-        return f"first {', '.join(first)}" if state.leads and first else ""
+        return f"first {', '.join(followers)}" if state.is_leader and followers else ""
 
     async def _apply(self) -> None:
         context = self._context
-        state = await look(context)
+        state = await fetch_cluster_state(context)
         before = state.own_member.status
-        if before is None or self._wait(state):
+        if before is None or self._blocked_reason(state):
             return
-        await hand_over(context, state)
-        context.memory.change(defragmented_at=context.clock.now().isoformat())
-        await context.members.defragment(context.options.local_url)
+        await transfer_leadership(context, state)
+        context.state_file.update(defragmented_at=context.clock.now().isoformat())
+        await context.etcd.defragment(context.options.local_url)
         await wait_until_in_sync(context, _SYNC_S_MAX)
-        after = await context.members.status(context.options.local_url)
+        after = await context.etcd.status(context.options.local_url)
         await context.events.record(
             "defragmented the database",
             f"{_megabytes(before.db_size)} to {_megabytes(after.db_size)}",

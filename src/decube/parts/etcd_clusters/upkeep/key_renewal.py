@@ -13,17 +13,17 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.gossip import Gossip
-    from decube.parts.etcd_clusters.gossip_keys import KeySource
+    from decube.parts.etcd_clusters.gossip_keys import GossipKeySource
 
-_LOOK_S: Final = 5.0
+_POLL_S: Final = 5.0
 _log = structlog.get_logger("decube.cluster")
 
 
-class KeyRenewal:
-    """Reads the files with the keys again. A file that cannot be used changes nothing."""
+class GossipKeyReloader:
+    """Reloads the gossip keys when their files change. An unusable file changes nothing."""
 
     def __init__(
-        self, gossip: Gossip, source: KeySource | None, keys: Sequence[bytes], clock: Clock
+        self, gossip: Gossip, source: GossipKeySource | None, keys: Sequence[bytes], clock: Clock
     ) -> None:
         self._gossip = gossip
         self._source = source
@@ -32,9 +32,9 @@ class KeyRenewal:
         self._problem = ""
 
     async def run(self) -> None:
-        """Look every few seconds, until cancelled."""
+        """Poll the key files every few seconds, until cancelled."""
         while self._source is not None:
-            await self._clock.sleep(_LOOK_S)
+            await self._clock.sleep(_POLL_S)
             try:
                 keys = self._source.read()
                 if keys != self._keys:

@@ -1,7 +1,7 @@
-"""Restarts this machine's etcd with another version or with changed settings.
+"""Restarts the local member as part of a rolling upgrade, downgrade or configuration change.
 
-Followers are first, and the leader hands its leadership over. If etcd does not work with another
-version, the machine returns to the one before, unless the cluster has already moved on.
+Followers go first, and the leader transfers leadership before its turn. If etcd does not work with
+the new version, the machine rolls back, unless the cluster version has already advanced.
 """
 
 from __future__ import annotations
@@ -14,30 +14,39 @@ import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.etcd_clusters.members.client import first_answer
+from decube.parts.etcd_clusters.members.client import first_response
 from decube.parts.etcd_clusters.process.binary import Version
-from decube.parts.etcd_clusters.upkeep.state import hindrance, look
-from decube.parts.etcd_clusters.upkeep.turn import hand_over, in_turn, wait_until_in_sync
-from decube.parts.etcd_clusters.upkeep.version_plan import Prepare, Run, Stay, plan_version
+from decube.parts.etcd_clusters.upkeep.state import disruption_blocker, fetch_cluster_state
+from decube.parts.etcd_clusters.upkeep.turn import (
+    run_under_lock,
+    transfer_leadership,
+    wait_until_in_sync,
+)
+from decube.parts.etcd_clusters.upkeep.version_plan import (
+    KeepVersion,
+    PrepareDowngrade,
+    RestartWithVersion,
+    plan_version,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.lifecycle import Lifecycle
+    from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
     from decube.parts.etcd_clusters.process.binary import EtcdBinary
     from decube.parts.etcd_clusters.upkeep.state import ClusterState
-    from decube.parts.etcd_clusters.upkeep.version_plan import Step
+    from decube.parts.etcd_clusters.upkeep.version_plan import VersionStep
 
 # Large data takes minutes to load.
 START_S_MAX: Final = 600.0
 _TRIES_MAX: Final = 3
-_AFTER_FAILURE: Final = BackoffPolicy(initial_s=300.0, max_s=6 * 3600.0)
+_FAILURE_BACKOFF: Final = BackoffPolicy(initial_s=300.0, max_s=6 * 3600.0)
 _log = structlog.get_logger("decube.cluster")
 
 
 class _Failure(NamedTuple):
-    """A restart that failed, and until when it is not tried again."""
+    """A failed restart, and the time before which it is not retried."""
 
     target: str
     reason: str
@@ -48,99 +57,109 @@ class _Failure(NamedTuple):
 _NO_FAILURE: Final = _Failure("", "", 0.0, "")
 
 
-class Restarting:
-    """The restarts of one machine's member."""
+class RollingRestarter:
+    """Performs the local member's step of a rolling restart, and rolls back on failure."""
 
     def __init__(
         self,
         context: ManagerContext,
-        lifecycle: Lifecycle,
+        lifecycle: MemberLifecycle,
         back_up: Callable[[], Awaitable[object]],
     ) -> None:
         self._context = context
         self._lifecycle = lifecycle
         self._back_up = back_up
-        self._backoff = Backoff(_AFTER_FAILURE, clock=context.clock)
+        self._backoff = Backoff(_FAILURE_BACKOFF, clock=context.clock)
         self._failed = _NO_FAILURE
 
     async def maintain(self, state: ClusterState) -> str | None:
-        """Take the next step. Returns why it waits; None if nothing has to be done."""
+        """Take the next step of a rolling restart. Return why it is blocked, None if there is none."""
         step = self._plan(state)
-        if isinstance(step, Stay):
+        if isinstance(step, KeepVersion):
             return step.waits_for or None
-        wanted = self._describe(step)
-        if reason := self._wait(state, step):
-            return f"{wanted} waits: {reason}"
-        await in_turn(self._context, wanted, self._apply)
+        description = self._describe(step)
+        if reason := self._blocked_reason(state, step):
+            return f"{description} waits: {reason}"
+        await run_under_lock(self._context, description, self._apply)
         return ""
 
-    def _plan(self, state: ClusterState) -> Step:
+    def _plan(self, state: ClusterState) -> VersionStep:
         step = plan_version(state)
-        if isinstance(step, Stay) and self._lifecycle.is_outdated:
+        if isinstance(step, KeepVersion) and self._lifecycle.is_outdated:
             running = state.own_member.status
-            return Run(Version.parse(running.version), crosses_lines=False) if running else step
+            return (
+                RestartWithVersion(Version.parse(running.version), crosses_lines=False)
+                if running
+                else step
+            )
         return step
 
-    def _describe(self, step: Step) -> str:
-        if isinstance(step, Prepare):
+    def _describe(self, step: VersionStep) -> str:
+        if isinstance(step, PrepareDowngrade):
             return f"the downgrade to {step.line}" if step.line else "the end of the downgrade"
         if self._lifecycle.is_outdated:
             return "the restart with changed settings"
-        return f"the restart with etcd {step.version}" if isinstance(step, Run) else ""
+        return (
+            f"the restart with etcd {step.version}" if isinstance(step, RestartWithVersion) else ""
+        )
 
-    def _wait(self, state: ClusterState, step: Run | Prepare) -> str:
-        """Return why the step must wait."""
-        if reason := hindrance(state):
+    def _blocked_reason(
+        self, state: ClusterState, step: RestartWithVersion | PrepareDowngrade
+    ) -> str:
+        """Return why a step is blocked, "" if it can run now."""
+        if reason := disruption_blocker(state):
             return reason
         failed = self._failed
         is_early = self._context.clock.monotonic_s() < failed.until_s
         if failed.target == state.shared.version and is_early:
             return f"it failed, and is tried again at {failed.until}: {failed.reason}"
-        return "" if isinstance(step, Prepare) else self._wait_for_others(state, step)
+        return "" if isinstance(step, PrepareDowngrade) else self._blocked_by_others(state, step)
 
-    def _wait_for_others(self, state: ClusterState, step: Run) -> str:
-        """Return why other machines are first, or the version is not tried here."""
-        cards = self._context.machines.alive()
-        for card in cards:
-            if card.failed_version == str(step.version) and step.crosses_lines:
-                return f"etcd {card.failed_version} did not work on {card.name}"
-        if not state.leads:
+    def _blocked_by_others(self, state: ClusterState, step: RestartWithVersion) -> str:
+        """Return why other members must restart first, or why the version is not tried here."""
+        peers = self._context.machines.alive()
+        for peer in peers:
+            if peer.failed_version == str(step.version) and step.crosses_lines:
+                return f"etcd {peer.failed_version} did not work on {peer.name}"
+        if not state.is_leader:
             return ""
-        waiting = {card.name for card in cards if card.needs_restart}
+        waiting = {peer.name for peer in peers if peer.needs_restart}
         for member in state.others:
-            if isinstance(plan_version(msgspec.structs.replace(state, own=member.id)), Run):
+            if isinstance(
+                plan_version(msgspec.structs.replace(state, own=member.id)), RestartWithVersion
+            ):
                 waiting.add(member.name)
         return f"first {', '.join(sorted(waiting))}" if waiting else ""
 
     async def _apply(self) -> None:
-        """Take the step if it is still the next one, now that no other manager acts."""
-        state = await look(self._context)
+        """Under the cluster lock, plan again and execute the step."""
+        state = await fetch_cluster_state(self._context)
         step = self._plan(state)
-        if isinstance(step, Stay) or self._wait(state, step):
+        if isinstance(step, KeepVersion) or self._blocked_reason(state, step):
             return
-        if isinstance(step, Prepare):
+        if isinstance(step, PrepareDowngrade):
             action, line = ("ENABLE", step.line) if step.line else ("CANCEL", "")
-            await self._context.members.downgrade(self._context.options.local_url, action, line)
+            await self._context.etcd.downgrade(self._context.options.local_url, action, line)
             await self._context.events.record(f"{action.lower()}d a downgrade", line)
         else:
-            await self._run(state, step)
+            await self._restart_with_version(state, step)
 
-    async def _run(self, state: ClusterState, step: Run) -> None:
-        programs = self._context.programs
-        before = programs.present
+    async def _restart_with_version(self, state: ClusterState, step: RestartWithVersion) -> None:
+        binaries = self._context.binaries
+        previous = binaries.current
         running = state.own_member.status
         chosen = next(
-            (program for program in programs.found if program.version == step.version), before
+            (binary for binary in binaries.installed if binary.version == step.version), previous
         )
         if step.crosses_lines:
             await self._back_up()
-        await hand_over(self._context, state)
-        programs.choose(chosen)
+        await transfer_leadership(self._context, state)
+        binaries.select(chosen)
         try:
             await self._restart()
         except DecubeError as error:
             self._context.machines.update(failed_version=str(step.version))
-            await self._undo(state, before, error.message)
+            await self._roll_back(state, previous, error.message)
             return
         self._backoff.reset()
         self._failed = _NO_FAILURE
@@ -149,23 +168,25 @@ class Restarting:
         await self._context.events.record(f"restarted etcd {chosen.version}", f"it was {old}")
 
     async def _restart(self) -> None:
-        """Restart etcd, and wait until it works. Raises `Unavailable` if it does not."""
+        """Restart etcd, and wait until it has caught up. Raises `Unavailable` if it does not."""
         await self._lifecycle.restart()
-        ends = self._lifecycle.failures
+        exits = self._lifecycle.failures
         deadline_s = self._context.clock.monotonic_s() + START_S_MAX
-        while self._lifecycle.failures < ends + _TRIES_MAX:
-            left_s = deadline_s - self._context.clock.monotonic_s()
+        while self._lifecycle.failures < exits + _TRIES_MAX:
+            remaining_s = deadline_s - self._context.clock.monotonic_s()
             try:
-                await wait_until_in_sync(self._context, min(5.0, left_s))
+                await wait_until_in_sync(self._context, min(5.0, remaining_s))
             except Unavailable:
-                if left_s <= 0:
+                if remaining_s <= 0:
                     raise
             else:
                 return
-        raise Unavailable(f"etcd ended {_TRIES_MAX} times: {self._context.machines.card.reason}")
+        raise Unavailable(
+            f"etcd ended {_TRIES_MAX} times: {self._context.machines.metadata.reason}"
+        )
 
-    async def _undo(self, state: ClusterState, before: EtcdBinary, failure: str) -> None:
-        """Return to the program that worked, and remember the failure."""
+    async def _roll_back(self, state: ClusterState, previous: EtcdBinary, failure: str) -> None:
+        """Roll back to the previous binary, and record the failure for backoff."""
         delay_s = self._backoff.next_delay_s()
         self._failed = _Failure(
             target=state.shared.version,
@@ -173,19 +194,21 @@ class Restarting:
             until_s=self._context.clock.monotonic_s() + delay_s,
             until=f"{self._context.clock.now() + timedelta(seconds=delay_s):%F %T} UTC",
         )
-        _log.error("etcd does not work after its restart", error=failure, returns_to=before.version)
-        if await self._has_moved_on(before):
+        _log.error(
+            "etcd does not work after its restart", error=failure, returns_to=previous.version
+        )
+        if await self._cluster_has_advanced(previous):
             return
-        self._context.programs.choose(before)
+        self._context.binaries.select(previous)
         await self._lifecycle.restart()
         await wait_until_in_sync(self._context, START_S_MAX)
-        await self._context.events.record(f"returned to etcd {before.version}", failure)
+        await self._context.events.record(f"returned to etcd {previous.version}", failure)
 
-    async def _has_moved_on(self, before: EtcdBinary) -> bool:
-        """Return whether the cluster already refuses members of the version before."""
-        urls = self._context.machines.running_urls(self._context.memory.now.cluster_id)
+    async def _cluster_has_advanced(self, previous: EtcdBinary) -> bool:
+        """Return whether the cluster version is already too new for the previous binary."""
+        urls = self._context.machines.running_urls(self._context.state_file.current.cluster_id)
         try:
-            versions = await first_answer(urls, self._context.members.versions)
+            versions = await first_response(urls, self._context.etcd.versions)
         except DecubeError:
             return False
-        return Version.parse(versions.etcdcluster).minor_line > before.version.minor_line
+        return Version.parse(versions.etcdcluster).minor_line > previous.version.minor_line

@@ -1,6 +1,6 @@
-"""One machine at a time: a step on this machine's member, under the cluster's lock.
+"""Helpers for rolling operations, which disrupt one member at a time under the cluster lock.
 
-The lock is held through another member, because this one stops or blocks during the step.
+The lock is held through another member, because the local one stops or blocks during the step.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ _LAG_MAX: Final = 1000
 _log = structlog.get_logger("decube.cluster")
 
 
-async def in_turn(
+async def run_under_lock(
     context: ManagerContext, purpose: str, step: Callable[[], Coroutine[None, None, None]]
 ) -> None:
-    """Run a step while no other manager changes the cluster.
+    """Run a maintenance step under the cluster lock.
 
-    Raises `Conflict` if another one does, and what the step raises. A step that has begun is also
-    finished if the lock is lost.
+    Raises `Conflict` if another manager holds the lock. A step that has begun runs to completion
+    even if the lock is lost.
     """
-    others = context.machines.running_urls(context.memory.now.cluster_id)
-    keys = SharedKeys(context.members, others[0]) if others else context.keys
+    others = context.machines.running_urls(context.state_file.current.cluster_id)
+    keys = SharedKeys(context.etcd, others[0]) if others else context.keys
     work: asyncio.Task[None] | None = None
     try:
         async with cluster_lock(keys, context.options.member.name, purpose):
@@ -53,17 +53,17 @@ async def in_turn(
             await asyncio.wait({work})
 
 
-async def hand_over(context: ManagerContext, state: ClusterState) -> None:
-    """Let another member lead, if this machine's does and there is another one."""
+async def transfer_leadership(context: ManagerContext, state: ClusterState) -> None:
+    """If the local member is the leader, transfer leadership to the most up-to-date voter."""
     candidates = [
         member for member in state.others if member.status is not None and not member.is_learner
     ]
-    if not state.leads or not candidates:
+    if not state.is_leader or not candidates:
         return
     newest = max(candidates, key=_progress)
     _log.info("hands the leadership over", to=newest.name)
     try:
-        await context.members.move_leader(context.options.local_url, newest.id)
+        await context.etcd.move_leader(context.options.local_url, newest.id)
     except DecubeError as error:
         # The others elect a leader when this one stops, which only takes longer.
         _log.warning("cannot hand the leadership over", error=error.message)
@@ -74,14 +74,14 @@ def _progress(member: MemberState) -> tuple[int, str]:
 
 
 async def wait_until_in_sync(context: ManagerContext, within_s: float) -> None:
-    """Wait until this machine's member knows the leader and has what the others have.
+    """Wait until the local member has a leader and has caught up with the other members.
 
     Raises `Unavailable` with the last reason after `within_s`.
     """
     clock = context.clock
     deadline_s = clock.monotonic_s() + within_s
     while True:
-        reason = await _lag(context)
+        reason = await _lag_reason(context)
         if not reason:
             return
         if clock.monotonic_s() >= deadline_s:
@@ -89,10 +89,10 @@ async def wait_until_in_sync(context: ManagerContext, within_s: float) -> None:
         await clock.sleep(_POLL_S)
 
 
-async def _lag(context: ManagerContext) -> str:
-    """Return why this machine's member is not in sync; empty if it is."""
+async def _lag_reason(context: ManagerContext) -> str:
+    """Return why the local member has not caught up, "" if it has."""
     try:
-        own = await context.members.status(context.options.local_url)
+        own = await context.etcd.status(context.options.local_url)
     except DecubeError as error:
         return error.message
     if own.leader == NO_MEMBER:
@@ -100,6 +100,6 @@ async def _lag(context: ManagerContext) -> str:
     applied = 0
     for url in context.machines.running_urls(own.header.cluster_id):
         with contextlib.suppress(DecubeError):
-            applied = max(applied, (await context.members.status(url)).raft_applied_index)
+            applied = max(applied, (await context.etcd.status(url)).raft_applied_index)
     lag = applied - own.raft_applied_index
     return f"it lacks {lag} entries" if lag > _LAG_MAX else ""

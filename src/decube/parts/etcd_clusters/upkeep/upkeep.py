@@ -1,4 +1,4 @@
-"""The regular maintenance of one machine's member, the most urgent first."""
+"""The maintenance loop of the local member. It runs the most urgent pending task first."""
 
 from __future__ import annotations
 
@@ -7,44 +7,44 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.etcd_clusters.upkeep.alarms import AlarmHandling
-from decube.parts.etcd_clusters.upkeep.defragmentation import Defragmentation
-from decube.parts.etcd_clusters.upkeep.restarting import Restarting
-from decube.parts.etcd_clusters.upkeep.state import look
+from decube.parts.etcd_clusters.upkeep.alarms import AlarmHandler
+from decube.parts.etcd_clusters.upkeep.defragmentation import Defragmenter
+from decube.parts.etcd_clusters.upkeep.restarting import RollingRestarter
+from decube.parts.etcd_clusters.upkeep.state import fetch_cluster_state
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.lifecycle import Lifecycle
-    from decube.parts.etcd_clusters.upkeep.certificate_renewal import CertificateRenewal
+    from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
+    from decube.parts.etcd_clusters.upkeep.certificate_renewal import CertificateRenewer
 
 _INTERVAL_S: Final = 5.0
 _log = structlog.get_logger("decube.cluster")
 
 
-class Upkeep:
-    """Maintains one member. `waits_for` is why the next step waits."""
+class Maintainer:
+    """Runs the maintenance tasks of the local member. `waits_for` is why the next one is blocked."""
 
     def __init__(
         self,
         context: ManagerContext,
-        lifecycle: Lifecycle,
-        certificates: CertificateRenewal,
+        lifecycle: MemberLifecycle,
+        certificates: CertificateRenewer,
         back_up: Callable[[], Awaitable[object]],
     ) -> None:
         self._context = context
         self._lifecycle = lifecycle
-        self._jobs = (
-            AlarmHandling(context, lifecycle),
-            Restarting(context, lifecycle, back_up),
-            Defragmentation(context),
-            certificates,
+        self._tasks = (
+            AlarmHandler(context, lifecycle),
+            RollingRestarter(context, lifecycle, back_up),
+            Defragmenter(context),
         )
+        self._certificates = certificates
         self.waits_for = ""
 
     async def run(self) -> None:
-        """Look every few seconds, until cancelled."""
+        """Run maintenance every few seconds while etcd is up, until cancelled."""
         while True:
             await self._lifecycle.running.wait()
             await self._context.clock.sleep(_INTERVAL_S)
@@ -56,18 +56,18 @@ class Upkeep:
             self._report(reason)
 
     async def _maintain(self) -> str:
-        """Give each kind of work its turn, until one has something to do."""
-        state = await look(self._context)
-        await self._context.programs.look()
+        """Offer each task a turn, stopping at the first with work. Return why that is blocked."""
+        state = await fetch_cluster_state(self._context)
+        await self._context.binaries.rescan()
         self._context.machines.update(
-            installed=self._context.programs.versions,
+            installed=self._context.binaries.versions,
             needs_restart=self._lifecycle.is_outdated,
         )
-        for job in self._jobs:
-            reason = await job.maintain(state)
+        for task in self._tasks:
+            reason = await task.maintain(state)
             if reason is not None:
                 return reason
-        return ""
+        return self._certificates.problem
 
     def _report(self, reason: str) -> None:
         if reason and reason != self.waits_for:

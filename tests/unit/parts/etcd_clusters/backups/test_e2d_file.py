@@ -13,7 +13,7 @@ from decube.kit.errors import Damaged, Denied, Unavailable
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.etcd_clusters.backups.service import Backups
+    from decube.parts.etcd_clusters.backups.service import BackupService
 
 DATABASE = database(600)
 FORMS = {
@@ -29,7 +29,7 @@ def file(tmp_path: Path) -> Path:
     return tmp_path / "e2d" / "etcd.snapshot"
 
 
-def backups_with(file: Path, content: bytes, key: bytes | None = CA_HASH) -> Backups:
+def backups_with(file: Path, content: bytes, key: bytes | None = CA_HASH) -> BackupService:
     file.parent.mkdir(exist_ok=True)
     file.write_bytes(content)
     return backups_in(file.parent.parent / "data", key, file=f"file://{file}")
@@ -39,7 +39,7 @@ def content_of(file: Path) -> bytes:
     return file.read_bytes()
 
 
-async def fetched(backups: Backups, to: Path) -> bytes:
+async def fetched(backups: BackupService, to: Path) -> bytes:
     newest = await backups.newest()
     assert newest is not None
     assert newest.id == "e2d"

@@ -9,7 +9,7 @@ from tests.support.no_metadata import NO_METADATA
 
 from decube.archives.location.bucket import BucketLocation
 from decube.kit.errors import Invalid
-from decube.parts.etcd_clusters.backups.places import open_places, parse_file_url
+from decube.parts.etcd_clusters.backups.places import open_locations, parse_file_url
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
 
 if TYPE_CHECKING:
@@ -53,13 +53,15 @@ def test_other_urls_are_refused(url: str, tmp_path: Path) -> None:
         parse_file_url(url)
     if url:
         with pytest.raises(Invalid, match=r"^snapshot\.file: ") as caught:
-            open_places(BackupSettings(file=url), tmp_path, NO_METADATA)
+            open_locations(BackupSettings(file=url), tmp_path, NO_METADATA)
         assert caught.value.field == "snapshot.file"
 
 
 def test_a_space_without_keys_names_the_variables(tmp_path: Path) -> None:
     environment = {**NO_METADATA, "HOME": str(tmp_path)}
-    location = open_places(BackupSettings(location=f"{SPACES}/b"), tmp_path, environment).location
+    location = open_locations(
+        BackupSettings(location=f"{SPACES}/b"), tmp_path, environment
+    ).location
     assert isinstance(location, BucketLocation)
     assert location.refusal is not None
     assert "set SPACES_ACCESS_KEY and SPACES_SECRET_KEY" in location.refusal.message
@@ -67,7 +69,7 @@ def test_a_space_without_keys_names_the_variables(tmp_path: Path) -> None:
 
 def test_missing_credentials_name_the_setting_of_clusters(tmp_path: Path) -> None:
     settings = BackupSettings(location="s3://bucket")
-    location = open_places(settings, tmp_path, {"HOME": str(tmp_path)}).location
+    location = open_locations(settings, tmp_path, {"HOME": str(tmp_path)}).location
     assert isinstance(location, BucketLocation)
     assert location.refusal is not None
     assert "snapshot.metadataCredentials" in location.refusal.message

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 from decube.parts.etcd_clusters.backups.manifest import Backup
-from decube.parts.etcd_clusters.backups.retention import expired, revision_raise
+from decube.parts.etcd_clusters.backups.retention import expired, revision_bump
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 HOUR_S = 3600.0
@@ -61,8 +61,8 @@ def test_a_wrong_clock_does_not_expire_the_newest_revision() -> None:
 
 def test_a_later_restore_of_the_same_backup_starts_above_the_first() -> None:
     one = backup(1)
-    first = revision_raise(one, NOW)
+    first = revision_bump(one, NOW)
     assert first >= 1_000_000_000
     # More than etcd can write in that time.
-    assert revision_raise(one, NOW + timedelta(seconds=10)) - first == 100_000
-    assert revision_raise(backup(-1), NOW) == 1_000_000_000
+    assert revision_bump(one, NOW + timedelta(seconds=10)) - first == 100_000
+    assert revision_bump(backup(-1), NOW) == 1_000_000_000

@@ -17,7 +17,7 @@ from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Damaged, Denied, NotFound, Unavailable, Unimplemented
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
 from decube.parts.etcd_clusters.backups.places import FOLDER
-from decube.parts.etcd_clusters.backups.service import BackupOptions, Backups, BackupStore
+from decube.parts.etcd_clusters.backups.service import BackupOptions, BackupService, BackupStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -128,7 +128,9 @@ async def test_a_wrong_clock_does_not_hide_the_newest_writes(tmp_path: Path) -> 
     """A leader whose clock is a day fast was always followed by older names."""
     index = ManifestIndex(DirectoryLocation(tmp_path), BACKUP_FORMAT, FOLDER)
     fast = ManualClock(SystemClock().now() + timedelta(days=1))
-    other = Backups(BackupStore(index, is_own=True), BackupOptions(scratch=tmp_path, clock=fast))
+    other = BackupService(
+        BackupStore(index, is_own=True), BackupOptions(scratch=tmp_path, clock=fast)
+    )
     await create(other, DATABASE, revision=7)
     backups = backups_in(tmp_path)
     after = await create(backups, DATABASE, revision=8)

@@ -7,7 +7,11 @@ import msgspec
 import yaml
 
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import TYPES, DiscoverySettings, checked
+from decube.parts.etcd_clusters.discovery.settings import (
+    TYPES,
+    DiscoverySettings,
+    validate_settings,
+)
 
 PAGE = Path(__file__).parents[5] / "docs" / "howto" / "cluster-discovery.md"
 
@@ -18,5 +22,5 @@ def test_the_examples_of_the_manual_are_valid_and_show_all_types() -> None:
     for example in examples:
         settings = msgspec.convert(yaml.safe_load(example)["discovery"], DiscoverySettings)
         open_discovery(settings, 7980, {"DIGITALOCEAN_TOKEN": "of-no-worth"})
-        shown.add(checked(settings).type)
+        shown.add(validate_settings(settings).type)
     assert shown == TYPES.keys()

@@ -5,12 +5,16 @@ import pytest
 
 from decube.kit.errors import Invalid
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.discovery.settings import TYPES, DiscoverySettings, checked
+from decube.parts.etcd_clusters.discovery.settings import (
+    TYPES,
+    DiscoverySettings,
+    validate_settings,
+)
 
 
 def read(**settings: object) -> DiscoverySettings:
     """Read settings as from a file."""
-    return checked(msgspec.convert(settings, DiscoverySettings))
+    return validate_settings(msgspec.convert(settings, DiscoverySettings))
 
 
 @pytest.mark.parametrize("written", ["", "static", " Static "])
@@ -71,7 +75,7 @@ def test_a_file_can_have_more_settings_than_discovery_reads() -> None:
 
     section = msgspec.convert({"bootstrapTimeout": "1m", "initialPeers": ["a"]}, Section)
     assert section.bootstrap_timeout == "1m"
-    assert checked(section).type == "static"
+    assert validate_settings(section).type == "static"
 
 
 def test_a_group_is_matched_by_its_name_only() -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from tests.support.http_server import responding, send
 
-from decube.parts.etcd_clusters.members.gateway import Gateway, Target
+from decube.parts.etcd_clusters.members.gateway import Gateway, GatewayTarget
 
 if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
@@ -32,6 +32,6 @@ def test_answers_are_decoded_in_one_thread() -> None:
         send(request, b"{}")
 
     with responding(respond) as address:
-        target = Target(f"http://{address}", "/version", timeout_s=5)
+        target = GatewayTarget(f"http://{address}", "/version", timeout_s=5)
         answer = asyncio.run(Gateway().call(target, None, Answer))
     assert answer.thread == threading.get_ident()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.parts.etcd_clusters.upkeep.damage import is_damage
+from decube.parts.etcd_clusters.upkeep.damage import indicates_corruption
 
 
 @pytest.mark.parametrize(
@@ -24,4 +24,4 @@ from decube.parts.etcd_clusters.upkeep.damage import is_damage
     ],
 )
 def test_the_last_words_of_etcd(words: list[str], *, expected: bool) -> None:
-    assert is_damage(words) is expected
+    assert indicates_corruption(words) is expected

@@ -8,11 +8,16 @@ from decube.parts.etcd_clusters.members.keys import SharedSettings
 from decube.parts.etcd_clusters.members.messages import (
     DowngradeInfo,
     MemberId,
-    Status,
-    Versions,
+    StatusResponse,
+    VersionResponse,
 )
 from decube.parts.etcd_clusters.upkeep.state import ClusterState, MemberState
-from decube.parts.etcd_clusters.upkeep.version_plan import Prepare, Run, Stay, plan_version
+from decube.parts.etcd_clusters.upkeep.version_plan import (
+    KeepVersion,
+    PrepareDowngrade,
+    RestartWithVersion,
+    plan_version,
+)
 
 INSTALLED = ("3.7.2", "3.7.1", "3.6.17", "3.6.5", "3.5.33", "3.5.1")
 
@@ -35,14 +40,14 @@ def cluster(
             MemberState(
                 id=MemberId(number),
                 name=f"m{number}",
-                status=Status(version=version, leader=MemberId(3), downgrade_info=info),
+                status=StatusResponse(version=version, leader=MemberId(3), downgrade_info=info),
                 installed=installed if number == 1 else INSTALLED,
             )
             for number, version in enumerate(running, 1)
         ),
         size=len(running),
         shared=SharedSettings(version=wanted),
-        versions=Versions(etcdcluster=agreed or lowest, storage=storage),
+        versions=VersionResponse(etcdcluster=agreed or lowest, storage=storage),
     )
 
 
@@ -80,10 +85,10 @@ def cluster(
 )
 def test_next_step(state: ClusterState, expected: str) -> None:
     match plan_version(state):
-        case Run(version):
+        case RestartWithVersion(version):
             assert str(version) == expected
-        case Prepare(line):
+        case PrepareDowngrade(line):
             assert f"prepare {line}" == expected
-        case Stay(waits_for):
+        case KeepVersion(waits_for):
             assert expected in waits_for
             assert bool(expected) == bool(waits_for)
