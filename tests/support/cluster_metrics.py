@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from decube.parts.etcd_clusters.api.metrics import ManagerCounters, render_metrics
-from decube.parts.etcd_clusters.gossip import GossipStatistics
+from decube.parts.etcd_clusters.peers.gossip import GossipStatistics
 from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
 
 

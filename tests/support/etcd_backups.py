@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.hmac import HMAC
 from tests.support.snapshots import noise, stream
 
 from decube.kit.durations import Duration
-from decube.parts.etcd_clusters.backups.opening import open_backups
+from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
 
 if TYPE_CHECKING:

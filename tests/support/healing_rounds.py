@@ -53,7 +53,9 @@ class Rounds:
         self.actions.append("all machines lose power during the first start")
         machines.start()
         first = self._dice.choice(machines.machines)
-        wait_until(lambda: first.logged("founds a cluster"), f"{first.name} founds the cluster")
+        wait_until(
+            lambda: first.logged("bootstraps a cluster"), f"{first.name} bootstraps the cluster"
+        )
         self._pause(0.0, 1.0)
         for machine in machines.machines:
             machine.cut_power()

@@ -18,7 +18,7 @@ from tests.support.switch import Switch
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.parts.etcd_clusters.backups.places import FOLDER
+from decube.parts.etcd_clusters.backups.locations import FOLDER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -18,7 +18,7 @@ def imported(path: Path) -> set[str]:
     return names
 
 
-GOSSIP = "parts/etcd_clusters/gossip.py"
+GOSSIP = "parts/etcd_clusters/peers/gossip.py"
 
 
 def test_only_the_store_and_gossip_import_the_extension_module() -> None:

@@ -32,7 +32,7 @@ struct Notice {
     is_rung: AtomicBool,
 }
 
-/// The attributes of `decube.parts.etcd_clusters.gossip.GossipOptions`.
+/// The attributes of `decube.parts.etcd_clusters.peers.gossip.GossipOptions`.
 #[derive(FromPyObject)]
 pub(crate) struct GossipOptions {
     listen: String,

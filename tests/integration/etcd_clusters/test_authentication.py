@@ -10,10 +10,10 @@ from tests.support.node import EtcdProcess
 from tests.support.peers import ETCD_VERSIONS
 
 from decube.kit.errors import Unauthenticated
-from decube.parts.etcd_clusters.members.client import EtcdGatewayClient, EtcdUser
-from decube.parts.etcd_clusters.members.gateway import Gateway
-from decube.parts.etcd_clusters.members.keys import SharedKeys
-from decube.parts.etcd_clusters.members.messages import EtcdResponse
+from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient, EtcdUser
+from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
+from decube.parts.etcd_clusters.etcd_api.messages import EtcdResponse
+from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
 
 if TYPE_CHECKING:
     from pathlib import Path

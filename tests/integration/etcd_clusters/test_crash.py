@@ -13,8 +13,8 @@ from tests.support.waiting import wait_until
 from decube.archives.index import ManifestIndex
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.clock import ManualClock
+from decube.parts.etcd_clusters.backups.locations import FOLDER
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
-from decube.parts.etcd_clusters.backups.places import FOLDER
 from decube.parts.etcd_clusters.backups.service import (
     ABANDONED_LOCALLY_AFTER_S,
     BackupOptions,

@@ -91,6 +91,6 @@ def test_machines_need_no_initial_peers_to_find_each_other(tmp_path: Path) -> No
 
 def test_there_is_no_encryption_without_a_key() -> None:
     """Without a CA, e2d encrypted gossip with 32 zeros."""
-    assert translate(read_cluster_file("", "test")).surroundings.gossip.keys == ()
+    assert translate(read_cluster_file("", "test")).dependencies.gossip.keys == ()
     with pytest.raises(Invalid, match="recipients, or caKey"):
         translate(read_cluster_file("snapshot: {encryption: true}", "test"))

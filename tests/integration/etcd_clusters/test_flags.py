@@ -52,11 +52,13 @@ async def test_etcd_starts_with_every_setting(tmp_path: Path, line: str) -> None
         peer_url=peer,
         tuning=ALL_TUNING,
     )
-    founding = InitialCluster(members={"m1": peer}, state="new", token="")
+    initial_cluster = InitialCluster(members={"m1": peer}, state="new", token="")
     log = tmp_path / "log"
     with log.open("wb") as output:
         process = subprocess.Popen(  # noqa: ASYNC220 - it only starts
-            [path, *command_line(member, founding, found.version)], stdout=output, stderr=output
+            [path, *command_line(member, initial_cluster, found.version)],
+            stdout=output,
+            stderr=output,
         )
     try:
         wait_until(

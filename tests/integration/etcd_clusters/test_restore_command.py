@@ -147,7 +147,7 @@ def test_without_encryption_each_machine_needs_the_command(tmp_path: Path) -> No
         wait_until(lambda: first.logged("must set the old data aside first"), "m1 waits")
         assert all(machine.get("late") == "lost" for machine in others)
         for machine in others:
-            assert "it joins the cluster that m1 founds again" in machine.run(*arguments)
+            assert "it joins the cluster that m1 bootstraps again" in machine.run(*arguments)
         for one in cluster.machines:
             wait_until(lambda one=one: restored(one), f"{one.name} has the restored data")
 

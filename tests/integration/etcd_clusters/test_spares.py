@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def test_a_spare_machine_waits_while_the_cluster_is_away(tmp_path: Path) -> None:
-    """It founded a second cluster as soon as gossip took the machines with data for dead."""
+    """It bootstrapped a second cluster as soon as gossip took the machines with data for dead."""
     with managed_cluster(tmp_path, 1) as cluster:
         (first,) = cluster.machines
         cluster.start()
@@ -47,7 +47,7 @@ def test_a_backup_that_one_machine_has_prevents_an_empty_cluster(tmp_path: Path)
 
 
 def test_a_spare_machine_that_restarts_waits_for_the_cluster(tmp_path: Path) -> None:
-    """It had forgotten the cluster, and founded a second one behind a broken network."""
+    """It had forgotten the cluster, and bootstrapped a second one behind a broken network."""
     with managed_cluster(tmp_path, 1) as cluster:
         (first,) = cluster.machines
         cluster.start()
@@ -59,23 +59,23 @@ def test_a_spare_machine_that_restarts_waits_for_the_cluster(tmp_path: Path) -> 
         spare.kill_manager()
         spare.log.unlink()
         cluster.start(spare)
-        decided = ("m1 has data, but is away", "founds a cluster")
+        decided = ("m1 has data, but is away", "bootstraps a cluster")
         wait_until(lambda: any(map(spare.logged, decided)), "it decides what to do")
-        assert not spare.logged("founds a cluster")
+        assert not spare.logged("bootstraps a cluster")
         cluster.start(first)
         wait_until(lambda: first.is_voting, "the first machine votes")
         assert not (spare.directory / "member").exists()
 
 
 def test_new_machines_wait_for_those_that_could_run_the_cluster(tmp_path: Path) -> None:
-    """Three of six machines founded a cluster, although the others could have one already."""
+    """Three of six machines bootstrapped a cluster, although the others could have one already."""
     with managed_cluster(tmp_path) as cluster:
         others = list(cluster.machines)
         new = cluster.add(), cluster.add(), cluster.add()
         cluster.start(*new)
-        decided = ("3 machines that discovery lists do not answer", "founds a cluster")
+        decided = ("3 machines that discovery lists do not answer", "bootstraps a cluster")
         wait_until(lambda: any(map(new[0].logged, decided)), "they decide what to do")
-        assert not new[0].logged("founds a cluster")
+        assert not new[0].logged("bootstraps a cluster")
         cluster.start(*others)
         wait_until(
             lambda: sum(one.is_voting for one in cluster.machines) == 3, "three members vote"

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from tests.support.etcd_backups import CA_HASH, PAGE_BYTES, database, e2d_file, sent
 
 from decube.kit.errors import Damaged, Denied, Unimplemented
-from decube.parts.etcd_clusters.backups.e2d_format import decode_e2d_snapshot
+from decube.parts.etcd_clusters.backups.e2d import decode_e2d_snapshot
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
 
 if TYPE_CHECKING:

@@ -26,7 +26,7 @@ def init(*, directory: Directory = Path(), output: Form = "table") -> None:
         decube cluster certs init --cert-dir /etc/decube/certs
     """
     from decube.kit.clock import SystemClock
-    from decube.parts.etcd_clusters.certificates import create_ca
+    from decube.parts.etcd_clusters.pki.certificates import create_ca
 
     files = create_ca(directory, SystemClock().now())
     print_written([files.certificate, files.key], output)
@@ -56,7 +56,7 @@ def generate(
     """
     from decube.kit.clock import SystemClock
     from decube.kit.own_address import default_route_host
-    from decube.parts.etcd_clusters.certificates import ROLES, files_of, renew_certificates
+    from decube.parts.etcd_clusters.pki.certificates import ROLES, files_of, renew_certificates
 
     hosts = [*_LOOPBACK, default_route_host(), *hosts_of(alt_names)]
     roles = ROLES if kind == "all" else (kind,)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.node_state import NodeState
     from decube.kit.clock import Clock
-    from decube.parts.etcd_clusters.members.tls import ClientTls
+    from decube.parts.etcd_clusters.etcd_api.gateway import ClientTls
     from decube.store.protocol import Store
 
 _log = structlog.get_logger("decube.daemon")

@@ -10,19 +10,17 @@ from decube.config.listener_tls import tls_of
 from decube.keyring.sources import configured_secrets
 from decube.kit.addresses import ALL_INTERFACES, Address
 from decube.kit.durations import Duration
-from decube.parts.etcd_clusters.backups.opening import open_backups
+from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
-from decube.parts.etcd_clusters.certificates import derive_authority
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
 from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
-from decube.parts.etcd_clusters.gossip import GossipOptions
-from decube.parts.etcd_clusters.gossip_keys import derive_gossip_key
+from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient, EtcdUser
+from decube.parts.etcd_clusters.etcd_api.gateway import ClientTls, Gateway
 from decube.parts.etcd_clusters.manager import ManagerDependencies
-from decube.parts.etcd_clusters.member_tls import MemberTls, tls_next_to
-from decube.parts.etcd_clusters.members.client import EtcdGatewayClient, EtcdUser
-from decube.parts.etcd_clusters.members.gateway import Gateway
-from decube.parts.etcd_clusters.members.tls import ClientTls
 from decube.parts.etcd_clusters.options import CaOptions, ManagerOptions
+from decube.parts.etcd_clusters.peers.gossip import GossipOptions
+from decube.parts.etcd_clusters.peers.gossip_keys import derive_gossip_key
+from decube.parts.etcd_clusters.pki.certificates import MemberTls, derive_authority, tls_next_to
 from decube.parts.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
 
 if TYPE_CHECKING:

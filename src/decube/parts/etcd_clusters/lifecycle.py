@@ -8,25 +8,28 @@ and the machine joins again.
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError
-from decube.parts.etcd_clusters.members.messages import NO_MEMBER
+from decube.parts.etcd_clusters.cluster_state import reason_to_keep_data
+from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.process.etcd_process import LOG_FILE, STOP_S_MAX, EtcdProcess
 from decube.parts.etcd_clusters.process.flags import command_line, settings_of
-from decube.parts.etcd_clusters.process.log_forwarding import LogForwarder
+from decube.parts.etcd_clusters.process.log_forwarder import LogForwarder
 from decube.parts.etcd_clusters.process.options import trusted_ca_hash
-from decube.parts.etcd_clusters.upkeep.damage import CorruptionDetector
 
 if TYPE_CHECKING:
-    from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.founding.entering import Bootstrapper
-    from decube.parts.etcd_clusters.founding.orders import RestoreOrders
-    from decube.parts.etcd_clusters.membership import Membership
+    from collections.abc import Iterable
+
+    from decube.parts.etcd_clusters.bootstrap.bootstrapper import Bootstrapper
+    from decube.parts.etcd_clusters.bootstrap.membership import Membership
+    from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
 
 _RESTART_BACKOFF: Final = BackoffPolicy(initial_s=0.2, max_s=10.0)
 _STARTING_POLL_S: Final = 0.1
@@ -35,6 +38,18 @@ _RUNNING_POLL_S: Final = 1.0
 _LEADERLESS_STOP_S: Final = 1.0
 # etcd opens its port early, but responds only once it has quorum.
 _NO_RESPONSE_REASON: Final = "etcd reads its data, or waits for a majority of its members"
+_CORRUPT_STARTS_MAX: Final = 3
+# etcd panics on inconsistent data, with many different messages, and verifies its WAL checksums.
+_CORRUPTION: Final = re.compile(
+    r"^panic: |^fatal error: fault|crc mismatch|invalid database|snapshot file doesn't exist"
+    r"|file not found|unexpected EOF",
+)
+_OTHER_FAILURE: Final = re.compile(
+    r"no space left|address already in use|permission denied|read-only file system"
+    r"|too many open files|cannot allocate memory|out of memory|flag provided but not defined"
+    r"|invalid downgrade|cluster version",
+    re.IGNORECASE,
+)
 _log = structlog.get_logger("decube.cluster")
 
 
@@ -279,3 +294,47 @@ class MemberLifecycle:
             if (order := self._orders.done()) is not None:
                 await self._events.record("restored the cluster", order.backup or "without data")
         return bool(status.leader)
+
+
+def indicates_corruption(log_lines: Iterable[str]) -> bool:
+    """Return whether etcd's last log lines show that it exited because of corrupt data."""
+    lines = list(log_lines)
+    return any(map(_CORRUPTION.search, lines)) and not any(map(_OTHER_FAILURE.search, lines))
+
+
+class CorruptionDetector:
+    """Counts etcd starts that failed on corrupt data. `waits_for` is why the data is kept.
+
+    A port in use, a full disk or a wrong flag also make etcd exit, but its last log lines tell
+    these cases apart.
+    """
+
+    def __init__(self, context: ManagerContext) -> None:
+        self._context = context
+        self._failures = 0
+        self.waits_for = ""
+
+    def record_exit(self, log_lines: Iterable[str], *, has_responded: bool) -> None:
+        """Record an exit of etcd. An exit after etcd has responded does not count as corruption."""
+        self._failures = (
+            0 if has_responded or not indicates_corruption(log_lines) else self._failures + 1
+        )
+        if not self._failures:
+            self.waits_for = ""
+
+    async def should_replace_data(self) -> bool:
+        """Return whether the data is corrupt, and the other members can safely replace it."""
+        if self._failures < _CORRUPT_STARTS_MAX:
+            return False
+        try:
+            reason = await reason_to_keep_data(self._context)
+        except DecubeError as error:
+            reason = error.message
+        if reason:
+            reason = f"the data is damaged, but stays: {reason}"
+            if reason != self.waits_for:
+                _log.error(reason)
+        else:
+            self._failures = 0
+        self.waits_for = reason
+        return not reason

@@ -6,50 +6,54 @@ store if the backend is `cluster`.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
 from decube.kit.clock import SystemClock
 from decube.kit.version import product_version
-from decube.parts.etcd_clusters.api.changing import write_routes
+from decube.model.timestamps import rfc3339
+from decube.parts.etcd_clusters.admin.member_changes import MemberChanges
+from decube.parts.etcd_clusters.admin.restore import RestoreCommand
 from decube.parts.etcd_clusters.api.listeners import ManagerListeners, serve
 from decube.parts.etcd_clusters.api.metrics import ManagerCounters, metrics_route
-from decube.parts.etcd_clusters.api.routes import ManagerRouter, read_routes
+from decube.parts.etcd_clusters.api.routes import ManagerRouter, read_routes, write_routes
 from decube.parts.etcd_clusters.backups.schedule import BackupSchedule
-from decube.parts.etcd_clusters.card import MemberMetadata, encode_metadata
-from decube.parts.etcd_clusters.certificate_expiry import expiry_of
-from decube.parts.etcd_clusters.changes.changes import MemberChanges
-from decube.parts.etcd_clusters.changes.restore import RestoreCommand
-from decube.parts.etcd_clusters.context import ManagerContext
-from decube.parts.etcd_clusters.disk import MemberDisk
-from decube.parts.etcd_clusters.events import EventHistory
-from decube.parts.etcd_clusters.founding.entering import Bootstrapper
-from decube.parts.etcd_clusters.founding.memory import ManagerStateFile
-from decube.parts.etcd_clusters.founding.orders import RestoreOrders
-from decube.parts.etcd_clusters.founding.restoring import BackupRestorer
-from decube.parts.etcd_clusters.gossip import Gossip
-from decube.parts.etcd_clusters.healing.healing import Healer
+from decube.parts.etcd_clusters.bootstrap.backup_restorer import BackupRestorer
+from decube.parts.etcd_clusters.bootstrap.bootstrapper import Bootstrapper
+from decube.parts.etcd_clusters.bootstrap.membership import Membership
+from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders
+from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
 from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
-from decube.parts.etcd_clusters.machines import GossipView
-from decube.parts.etcd_clusters.members.keys import SharedKeys
-from decube.parts.etcd_clusters.membership import Membership
-from decube.parts.etcd_clusters.process.programs import EtcdBinaries
-from decube.parts.etcd_clusters.reporting import StatusPublisher
+from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries
+from decube.parts.etcd_clusters.machine.context import ManagerContext
+from decube.parts.etcd_clusters.machine.disk import MemberDisk
+from decube.parts.etcd_clusters.machine.history import EventHistory
+from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
+from decube.parts.etcd_clusters.maintenance.healer import Healer
+from decube.parts.etcd_clusters.maintenance.maintainer import Maintainer
+from decube.parts.etcd_clusters.peers.gossip import Gossip
+from decube.parts.etcd_clusters.peers.gossip_keys import GossipKeyReloader
+from decube.parts.etcd_clusters.peers.machines import GossipView
+from decube.parts.etcd_clusters.peers.metadata import MemberMetadata, encode_metadata
+from decube.parts.etcd_clusters.pki.expiry import expiry_of
+from decube.parts.etcd_clusters.pki.renewal import CertificateRenewer
 from decube.parts.etcd_clusters.service import ClusterService
-from decube.parts.etcd_clusters.upkeep.certificate_renewal import CertificateRenewer
-from decube.parts.etcd_clusters.upkeep.key_renewal import GossipKeyReloader
-from decube.parts.etcd_clusters.upkeep.upkeep import Maintainer
 from decube.serving.part import Task
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from decube.kit.clock import Clock
+    from decube.parts.etcd_clusters.backups.manifest import Backup
     from decube.parts.etcd_clusters.backups.service import BackupService
     from decube.parts.etcd_clusters.backups.settings import BackupSettings
     from decube.parts.etcd_clusters.discovery.discovery import Discovery
-    from decube.parts.etcd_clusters.gossip import GossipOptions
-    from decube.parts.etcd_clusters.gossip_keys import GossipKeySource
-    from decube.parts.etcd_clusters.members.client import EtcdGatewayClient
+    from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
     from decube.parts.etcd_clusters.options import ManagerOptions
+    from decube.parts.etcd_clusters.peers.gossip import GossipOptions
+    from decube.parts.etcd_clusters.peers.gossip_keys import GossipKeySource
+
+_PUBLISH_INTERVAL_S: Final = 2.0
+_SYSTEM_CLOCK: Final = SystemClock()
 
 
 class ManagerDependencies(NamedTuple):
@@ -200,3 +204,36 @@ class Manager:
         """Close the listeners and leave gossip, so that peers do not consider this machine dead."""
         self._listeners.close()
         await self._gossip.close()
+
+
+class StatusPublisher:
+    """Copies the status of healing, maintenance and backups into this machine's gossip metadata."""
+
+    def __init__(
+        self,
+        machines: GossipView,
+        healer: Healer,
+        maintainer: Maintainer,
+        schedule: BackupSchedule,
+        clock: Clock = _SYSTEM_CLOCK,
+    ) -> None:
+        self._machines = machines
+        self._healer = healer
+        self._maintainer = maintainer
+        self._schedule = schedule
+        self._clock = clock
+
+    async def run(self) -> None:
+        """Publish the status periodically until cancelled."""
+        while True:
+            self._machines.update(
+                waits_for=self._healer.waits_for or self._maintainer.waits_for,
+                last_backup=_created_at(self._schedule.last),
+                last_verified=_created_at(self._schedule.last_verified),
+                backup_problem=self._schedule.problem,
+            )
+            await self._clock.sleep(_PUBLISH_INTERVAL_S)
+
+
+def _created_at(backup: Backup | None) -> str:
+    return rfc3339(backup.created_at) if backup is not None else ""

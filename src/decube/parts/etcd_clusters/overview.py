@@ -12,18 +12,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.errors import DecubeError
-from decube.parts.etcd_clusters.healing.plan import quorum
-from decube.parts.etcd_clusters.members.client import first_response
-from decube.parts.etcd_clusters.members.keys import SharedKeys, SharedSettings
-from decube.parts.etcd_clusters.members.messages import NO_MEMBER, Member, StatusResponse
+from decube.parts.etcd_clusters.etcd_api.client import first_response, quorum
+from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, StatusResponse
+from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings
 from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.etcd_clusters.card import MemberMetadata
-    from decube.parts.etcd_clusters.context import ManagerContext
-    from decube.parts.etcd_clusters.machines import Machine
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
+    from decube.parts.etcd_clusters.peers.machines import Machine
+    from decube.parts.etcd_clusters.peers.metadata import MemberMetadata
     from decube.parts.etcd_clusters.types import Role
 
 _ALARM: Final = re.compile(r"alarm:\s*(\w+)")
@@ -67,7 +66,7 @@ class ClusterOverview(NamedTuple):
 
     @property
     def failure_tolerance(self) -> int:
-        """The number of further member failures that the cluster survives. Negative without quorum."""
+        """The number of further member failures that quorum survives. Negative without it."""
         return sum(probed.status is not None for probed in self.voters) - quorum(len(self.voters))
 
     @property

@@ -8,19 +8,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.etcd_clusters.backups.lone_member import standalone_etcd
+from decube.parts.etcd_clusters.backups.standalone import standalone_etcd
 from decube.parts.etcd_clusters.overview import cluster_status, fetch_overview
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from decube.parts.etcd_clusters.admin.member_changes import MemberChanges
+    from decube.parts.etcd_clusters.admin.restore import RestoreCommand
     from decube.parts.etcd_clusters.backups.manifest import Backup
     from decube.parts.etcd_clusters.backups.schedule import BackupSchedule, Progress
-    from decube.parts.etcd_clusters.changes.changes import MemberChanges
-    from decube.parts.etcd_clusters.changes.restore import RestoreCommand
-    from decube.parts.etcd_clusters.context import ManagerContext
+    from decube.parts.etcd_clusters.etcd_api.messages import StatusResponse
     from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
-    from decube.parts.etcd_clusters.members.messages import StatusResponse
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.types import ClusterStatus, HistoryEvent
 
 

@@ -13,7 +13,7 @@ from decube.daemon.backends.cluster_options import derive_certificates
 from decube.daemon.backends.local_member import find_local_member
 from decube.kit.certificates import read_certificates
 from decube.kit.clock import SystemClock
-from decube.parts.etcd_clusters.certificates import (
+from decube.parts.etcd_clusters.pki.certificates import (
     CertificateFiles,
     derive_authority,
     renew_certificates,

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from decube.kit.http.server import Request
     from decube.parts.etcd_clusters.api.routes import Route
-    from decube.parts.etcd_clusters.gossip import GossipStatistics
+    from decube.parts.etcd_clusters.peers.gossip import GossipStatistics
     from decube.parts.etcd_clusters.service import ClusterService
     from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
 

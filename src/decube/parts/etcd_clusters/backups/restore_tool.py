@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import shutil
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.archives.location.directory import failure
@@ -24,15 +25,11 @@ from decube.kit.errors import (
     NotFound,
     Unavailable,
 )
-from decube.parts.etcd_clusters.backups.programs import find_restore_program
-from decube.parts.etcd_clusters.process.binary import environment
+from decube.parts.etcd_clusters.process.binary import Version, environment, read_version
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from pathlib import Path
+    from collections.abc import Iterator, Mapping, Sequence
     from typing import Self
-
-    from decube.parts.etcd_clusters.process.binary import Version
 
 RESTORE_S_MAX: Final = 3600.0
 PARTIAL: Final = ".restoring"
@@ -41,6 +38,8 @@ _ERROR_PREFIXES: Final = ("Error: ", "panic: ", "unexpected fault")
 _FLAG_ERROR_MARKERS: Final = ("initial-cluster", "initial cluster", "URL", "url")
 # The first patch releases with `--bump-revision`. All releases from 3.6 on have it.
 _FIRST_PATCH_WITH_BUMP: Final = {"3.4": 28, "3.5": 10}
+RELEASES: Final = "https://github.com/etcd-io/etcd/releases"
+_FIRST_WITH_ETCDUTL: Final = Version(3, 5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +56,7 @@ class RestoreTool:
         Blocks, because it runs the candidates for their versions. Raises `Invalid`, saying what to
         install.
         """
-        return cls(*find_restore_program(etcd, explicit))
+        return cls(*_find_tool(etcd, explicit))
 
     @property
     def raises_revision(self) -> bool:
@@ -164,3 +163,41 @@ def _finish(partial: Path, to: Path) -> None:
     """Durably rename the restored directory to its final name, replacing an empty one."""
     partial.rename(to)
     sync_directory(to.parent)
+
+
+def _find_tool(etcd: Path, explicit: Path | None) -> tuple[Path, Version]:
+    """Find the `etcdutl` or `etcdctl` that matches an etcd binary, and its version."""
+    etcd_version = read_version(etcd)
+    name = "etcdutl" if etcd_version >= _FIRST_WITH_ETCDUTL else "etcdctl"
+    mismatches: list[str] = []
+    for program in [explicit] if explicit is not None else _candidates(etcd, name):
+        try:
+            version = read_version(program)
+        except Invalid as error:
+            mismatches.append(error.message)
+            continue
+        if version.line == etcd_version.line:
+            return program, version
+        mismatches.append(f"{program} is version {version}")
+    raise Invalid(
+        f"etcd {etcd_version} needs {name} {etcd_version.line} to restore backups: "
+        + ("; ".join(mismatches) or f"there is no {name} next to {etcd} or in PATH"),
+        hint=f"install {name} from {RELEASES}/tag/v{etcd_version} next to {etcd}",
+    )
+
+
+def _renamed(etcd: Path, name: str) -> Path:
+    return etcd.with_name(etcd.name.replace("etcd", name, 1))
+
+
+def _candidates(etcd: Path, name: str) -> Iterator[Path]:
+    """Yield the programs of a name that are next to etcd or its link target, or in PATH."""
+    located = Path(shutil.which(etcd) or etcd)
+    paths = [
+        path
+        for program in (located, located.resolve())
+        # Versions in one directory have names such as etcd-3.6 and etcdutl-3.6.
+        for path in (program.with_name(name), _renamed(program, name))
+    ]
+    paths.append(Path(shutil.which(name) or ""))
+    yield from dict.fromkeys(path for path in paths if path.is_file())

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.backups.manifest import Backup
     from decube.parts.etcd_clusters.backups.service import BackupService
     from decube.parts.etcd_clusters.backups.settings import BackupSettings
-    from decube.parts.etcd_clusters.context import ManagerContext
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
 
 # Called with the bytes transferred so far, and the expected total.
 Progress: TypeAlias = "Callable[[int, int], None]"
@@ -49,7 +49,7 @@ class BackupSchedule:
         self.problem = ""
 
     async def run(self) -> None:
-        """Create, verify and prune backups while the local member is the leader, until cancelled."""
+        """Create, verify and prune backups while the local member is leader, until cancelled."""
         if not self._interval_s:
             return
         while True:

@@ -24,7 +24,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.kit.ids import Ids, RandomIds
 from decube.model.timestamps import rfc3339
-from decube.parts.etcd_clusters.backups.e2d_file import E2D_ID
+from decube.parts.etcd_clusters.backups.e2d import E2D_ID
 from decube.parts.etcd_clusters.backups.manifest import Backup
 from decube.parts.etcd_clusters.backups.retention import expired
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.archives.chunk_entry import Compression
     from decube.archives.encryption import DecryptionKeys, Recipients
     from decube.archives.index import ManifestIndex
-    from decube.parts.etcd_clusters.backups.e2d_file import E2dFile
+    from decube.parts.etcd_clusters.backups.e2d import E2dFile
     from decube.parts.etcd_clusters.backups.manifest import BackupManifest
     from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 
@@ -52,7 +52,7 @@ _log = structlog.get_logger("decube.backups")
 
 @dataclass(frozen=True, slots=True)
 class BackupStore:
-    """The storage of a cluster's backups. A directory must exist, unless it is the manager's own."""
+    """The storage of backups. A directory must exist, unless it is the manager's own."""
 
     index: ManifestIndex[BackupManifest]
     is_own: bool = False
@@ -95,16 +95,16 @@ class BackupService:
         After an error there is no backup.
         """
         # An idle manager does not need zstd.
-        from decube.parts.etcd_clusters.backups import creation  # noqa: PLC0415
+        from decube.parts.etcd_clusters.backups import chunks  # noqa: PLC0415
 
         await self._check_location()
         options = self._options
         now = options.clock.now()
         backup_id = self._index.format.new_id(now, options.ids)
-        draft = creation.BackupDraft(backup_id, now, revision, cluster_id, etcd_version)
+        draft = chunks.BackupDraft(backup_id, now, revision, cluster_id, etcd_version)
         with self._using(backup_id):
             try:
-                manifest = await creation.create_backup(
+                manifest = await chunks.create_backup(
                     self._index, draft, database, options.compression, options.recipients
                 )
             except DecubeError:
@@ -223,9 +223,9 @@ class BackupService:
     def _database(self, backup: Backup) -> AsyncGenerator[bytes, None]:
         if backup.id == E2D_ID and self._e2d is not None:
             return self._e2d.database(backup)
-        from decube.parts.etcd_clusters.backups import reading  # noqa: PLC0415 - zstd, as above
+        from decube.parts.etcd_clusters.backups import chunks  # noqa: PLC0415 - zstd, as above
 
-        return reading.read_database(self._index, backup, self._options.load_keys)
+        return chunks.read_database(self._index, backup, self._options.load_keys)
 
     async def _check_location(self) -> None:
         """Raise `Unavailable` if a directory does not exist: its disk may not be mounted."""

@@ -11,20 +11,18 @@ from decube.kit.addresses import Address
 from decube.kit.errors import Invalid
 from decube.kit.own_address import default_route_host
 from decube.kit.text_files import decode
-from decube.parts.etcd_clusters.backups.e2d_keys import e2d_key
-from decube.parts.etcd_clusters.backups.opening import open_backups
-from decube.parts.etcd_clusters.certificates import read_file
+from decube.parts.etcd_clusters.backups.e2d import e2d_key
+from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.configuration.file import E2D_VERSIONS, ClusterFile
-from decube.parts.etcd_clusters.configuration.listeners import validate_listen_addresses
 from decube.parts.etcd_clusters.discovery.addresses import read_peers
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
-from decube.parts.etcd_clusters.gossip import GossipOptions
-from decube.parts.etcd_clusters.gossip_keys import GossipKeySource
+from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient, EtcdUser
+from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
 from decube.parts.etcd_clusters.manager import ManagerDependencies
-from decube.parts.etcd_clusters.member_tls import MemberTls, tls_next_to
-from decube.parts.etcd_clusters.members.client import EtcdGatewayClient, EtcdUser
-from decube.parts.etcd_clusters.members.gateway import Gateway
 from decube.parts.etcd_clusters.options import CaOptions, DefragmentationOptions, ManagerOptions
+from decube.parts.etcd_clusters.peers.gossip import GossipOptions
+from decube.parts.etcd_clusters.peers.gossip_keys import GossipKeySource
+from decube.parts.etcd_clusters.pki.certificates import MemberTls, read_file, tls_next_to
 from decube.parts.etcd_clusters.process.options import MemberOptions, Tuning
 
 if TYPE_CHECKING:
@@ -217,3 +215,33 @@ def _ca_options(file: ClusterFile, addresses: Iterable[Address]) -> CaOptions | 
         key=key if key is not None and key.exists() else None,
         hosts=tuple(dict.fromkeys(hosts)),
     )
+
+
+def validate_listen_addresses(file: ClusterFile) -> None:
+    """Raise `Invalid` for a listen address that etcd cannot bind, or for a port used twice."""
+    etcd_addresses = {
+        "clientAddr": file.client_addr,
+        "peerAddr": file.peer_addr,
+        "metrics.addr": file.metrics.addr,
+    }
+    for key, address in etcd_addresses.items():
+        if address is None:
+            continue
+        if not address.port:
+            raise Invalid(f"{key}: {address} needs a port from 1 to 65535", field=key)
+        if not (address.is_ip or address.host == "localhost"):
+            raise Invalid(
+                f"{key}: etcd cannot listen on the name {address.host}: write an IP address of "
+                f"this machine, or :{address.port} for all",
+                field=key,
+            )
+    checked: dict[str, Address] = {}
+    all_addresses = {**etcd_addresses, "gossipAddr": file.gossip_addr, "apiAddr": file.api_addr}
+    for key, address in all_addresses.items():
+        if address is None:
+            continue
+        for other_key, used in checked.items():
+            is_same = used.host == address.host or used.is_any or address.is_any
+            if is_same and used.port == address.port:
+                raise Invalid(f"{key}: {other_key} uses the port {address.port} already", field=key)
+        checked[key] = address

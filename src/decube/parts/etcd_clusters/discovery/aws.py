@@ -7,6 +7,7 @@ short-lived child process, `aws_lookup`.
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
@@ -14,12 +15,9 @@ import msgspec
 
 from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.aws_messages import LookupRequest, LookupResponse
-from decube.parts.etcd_clusters.discovery.child_process import run
+from decube.parts.etcd_clusters.process.child_process import run
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 GROUP_NAME: Final = "name"
@@ -83,3 +81,23 @@ class Ec2Discovery:
         if response.unavailable:
             raise Unavailable(response.unavailable)
         return tuple(str(Address(host, self._port)) for host in response.hosts)
+
+
+class LookupRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """The input of `aws_lookup`: the tags that instances must have, or an Auto Scaling group.
+
+    With neither, it uses this machine's own group.
+    """
+
+    tags: Mapping[str, str] = {}
+    group: str = ""
+    region: str = ""
+    endpoint: str = ""
+
+
+class LookupResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """The output of `aws_lookup`: the hosts, or the message of a transient or permanent error."""
+
+    hosts: tuple[str, ...] = ()
+    unavailable: str = ""
+    invalid: str = ""

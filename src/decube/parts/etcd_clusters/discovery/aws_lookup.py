@@ -18,7 +18,7 @@ from botocore.session import Session
 from botocore.utils import IMDSFetcher, resolve_imds_endpoint_mode
 
 from decube.kit.errors import DecubeError, Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.aws_messages import LookupRequest, LookupResponse
+from decube.parts.etcd_clusters.discovery.aws import LookupRequest, LookupResponse
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -143,7 +143,7 @@ class InstanceLookup:
 
 
 class InstanceMetadata(IMDSFetcher):  # type: ignore[misc]  # botocore has no types
-    """A client of EC2's instance metadata service, configured like botocore's credential fetcher."""
+    """A client of EC2's instance metadata service, at the endpoint used for credentials."""
 
     def __init__(self, session: Session) -> None:
         names = ("ec2_metadata_service_endpoint", "ec2_metadata_v1_disabled")
@@ -171,7 +171,7 @@ def is_metadata_disabled() -> bool:
 
 
 def _tag_filter(name: str, value: str) -> dict[str, Any]:
-    """Return an EC2 filter that matches a tag value. With wildcard characters it may match more."""
+    """Return an EC2 filter for a tag value. With wildcard characters it may match more."""
     return {"Name": f"tag:{name}", "Values": [_SPECIAL.sub("?", value)]}
 
 

@@ -123,7 +123,7 @@ class TaggedDroplets:
         )
 
     def _droplets(self) -> list[_Droplet]:
-        """Return the droplets that have all tags. The API filters by one tag, so intersect the results."""
+        """Return the droplets that have all tags. The API filters by only one tag at a time."""
         first, *others = (
             {droplet.id: droplet for droplet in self._with_tag(tag)} for tag in self._tags
         )

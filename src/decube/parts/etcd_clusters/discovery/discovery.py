@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import structlog
 
 from decube.kit.errors import Unavailable
+from decube.parts.etcd_clusters.discovery.address_lists import AddressCommand, AddressFile
 from decube.parts.etcd_clusters.discovery.addresses import read_peers
 from decube.parts.etcd_clusters.discovery.settings import STATIC, validate_settings
 
@@ -62,13 +63,9 @@ def _open_provider(
 
             return dns.open_records(settings, port)
         case "file":
-            from decube.parts.etcd_clusters.discovery import file  # noqa: PLC0415
-
-            return file.AddressFile(settings.file, port)
+            return AddressFile(settings.file, port)
         case "command":
-            from decube.parts.etcd_clusters.discovery import command  # noqa: PLC0415
-
-            return command.AddressCommand(settings.command, port, environment)
+            return AddressCommand(settings.command, port, environment)
         case "digitalocean/tags":
             from decube.parts.etcd_clusters.discovery import digitalocean  # noqa: PLC0415
 

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from decube.kit.errors import Invalid
-from decube.parts.etcd_clusters.backups import e2d_keys
+from decube.parts.etcd_clusters.backups import e2d
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,13 +27,13 @@ def ca_key() -> Callable[[Encoding], bytes]:
 
 def test_the_key_of_e2d_is_the_hash_of_the_der_form(ca_key: Callable[[Encoding], bytes]) -> None:
     wanted = hashlib.new("sha512_256", ca_key(Encoding.DER)).digest()
-    assert e2d_keys.e2d_key(ca_key(Encoding.PEM)) == wanted
+    assert e2d.e2d_key(ca_key(Encoding.PEM)) == wanted
 
 
 @pytest.mark.parametrize("content", [b"", b"a text", b"-----BEGIN PRIVATE KEY-----\nx-----END "])
 def test_another_file_is_refused_without_showing_its_content(content: bytes) -> None:
     with pytest.raises(Invalid, match="the key of the CA is not") as caught:
-        e2d_keys.e2d_key(content)
+        e2d.e2d_key(content)
     assert caught.value.__cause__ is None
 
 
@@ -41,5 +41,5 @@ def test_another_file_is_refused_without_showing_its_content(content: bytes) -> 
 def test_the_derived_key_is_written_as_age_does(seed: int) -> None:
     """`age` reads it as well, so a backup can be restored without DeCube."""
     secret = hashlib.sha256(b"%d" % seed).digest()
-    text = e2d_keys._bech32("age-secret-key-", secret).upper()
+    text = e2d._bech32("age-secret-key-", secret).upper()
     assert str(pyrage.x25519.Identity.from_str(text)) == text

@@ -15,8 +15,8 @@ from decube.archives.index import ManifestIndex
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Damaged, Denied, NotFound, Unavailable, Unimplemented
+from decube.parts.etcd_clusters.backups.locations import FOLDER
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
-from decube.parts.etcd_clusters.backups.places import FOLDER
 from decube.parts.etcd_clusters.backups.service import BackupOptions, BackupService, BackupStore
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import pytest
 from tests.support.waiting import wait_until
 
 from decube.kit.errors import Invalid, Unavailable
-from decube.parts.etcd_clusters.discovery.command import AddressCommand
+from decube.parts.etcd_clusters.discovery.address_lists import AddressCommand
 
 
 def shell(script: str) -> AddressCommand:

@@ -22,7 +22,7 @@ async def test_several_tasks_wait_for_the_end(tmp_path: Path) -> None:
     cancelled.cancel()
     async with asyncio.timeout(WAIT_S_MAX):
         await asyncio.gather(process.stop(), waiting)
-    assert process.ending == "it was ended by SIGTERM"
+    assert process.exit_description == "it was ended by SIGTERM"
 
 
 async def test_a_program_that_ends_at_once_is_reported(tmp_path: Path) -> None:
@@ -31,7 +31,7 @@ async def test_a_program_that_ends_at_once_is_reported(tmp_path: Path) -> None:
         process = EtcdProcess.start(EtcdBinary(Path("/bin/false"), Version(3, 7)), [], tmp_path)
         async with asyncio.timeout(WAIT_S_MAX):
             await process.wait()
-        assert process.ending == "it exited with 1"
+        assert process.exit_description == "it exited with 1"
 
 
 async def test_an_etcd_without_a_leader_can_be_ended_soon(tmp_path: Path) -> None:
@@ -42,4 +42,4 @@ async def test_an_etcd_without_a_leader_can_be_ended_soon(tmp_path: Path) -> Non
     process = EtcdProcess.start(shell, ["-c", script], tmp_path)
     wait_until(ready.exists, "it ignores the signal")
     await process.stop(within_s=0)
-    assert process.ending == "it was ended by SIGKILL"
+    assert process.exit_description == "it was ended by SIGKILL"

@@ -1,0 +1,143 @@
+"""`decube cluster restore`: checks which data a restore would destroy, and issues the order."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.kit.errors import Conflict, Invalid, NotFound
+from decube.parts.etcd_clusters.bootstrap.absent_data import with_absent_data
+from decube.parts.etcd_clusters.bootstrap.restore_orders import replaced_clusters
+from decube.parts.etcd_clusters.peers.metadata import RestoreOrder
+from decube.parts.etcd_clusters.types import ChangePlan
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.etcd_clusters.backups.manifest import Backup
+    from decube.parts.etcd_clusters.backups.service import BackupService
+    from decube.parts.etcd_clusters.bootstrap.backup_restorer import BackupRestorer
+    from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
+    from decube.parts.etcd_clusters.peers.metadata import MemberMetadata
+    from decube.parts.etcd_clusters.types import RestoreRequest
+
+
+class RestoreCommand:
+    """Handles restore requests by issuing a `RestoreOrder` on this machine."""
+
+    def __init__(
+        self,
+        context: ManagerContext,
+        backups: BackupService,
+        restorer: BackupRestorer,
+        orders: RestoreOrders,
+    ) -> None:
+        self._context = context
+        self._backups = backups
+        self._restorer = restorer
+        self._orders = orders
+
+    async def restore(self, request: RestoreRequest) -> ChangePlan:
+        """Restore a backup, or start without data. Raises `Conflict` if data would be lost."""
+        if request.empty and request.snapshot:
+            raise Invalid("give either a snapshot or --empty", field="snapshot")
+        machines = self._context.machines
+        peers = [machines.metadata, *machines.alive()]
+        remembered = self._context.state_file.current.with_data
+        absent = with_absent_data(machines.metadata, machines.others(), remembered)
+        pending = self._orders.pending()
+        if pending is not None and request.snapshot in ("", pending.backup) and not request.empty:
+            return self._follow(request, pending)
+        backup = None if request.empty else await self._backup(request.snapshot)
+        owners = sorted(peer.name for peer in peers if peer.has_data)
+        missing = max(machines.desired_size(0) - len(peers), machines.missing() or 0)
+        loses = _describe_data_loss(
+            [*owners, *sorted(peer.name for peer in absent)], missing, backup
+        )
+        if loses and not request.replace_data:
+            raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
+        order = self._order(backup, peers, absent)
+        if not request.dry_run:
+            # Everything that can fail comes before the first etcd stops.
+            if backup is None:
+                await self._backups.create_directory()
+            else:
+                await self._restorer.source(backup)
+            self._orders.give(order)
+        return ChangePlan(steps=self._steps(owners, backup), done=not request.dry_run, loses=loses)
+
+    def _follow(self, request: RestoreRequest, pending: RestoreOrder) -> ChangePlan:
+        """Join a restore that was ordered on another machine, setting the local data aside."""
+        steps = (
+            "etcd stops on this machine, and its data is set aside",
+            f"it joins the cluster that {pending.machine} bootstraps again",
+        )
+        loses = f"replace the data of this machine by the restore that {pending.machine} began"
+        if not request.replace_data:
+            raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
+        if not request.dry_run:
+            self._orders.follow(pending)
+        return ChangePlan(steps=steps, done=not request.dry_run, loses=loses)
+
+    async def _backup(self, backup_id: str) -> Backup:
+        """Return the backup with an id, or without an id the newest. Raises `NotFound`."""
+        if backup_id:
+            return await self._restorer.find(backup_id)
+        newest = await self._backups.newest()
+        if newest is None:
+            raise NotFound(
+                "there is no backup in the location of this machine",
+                hint="--empty starts a cluster without data",
+            )
+        return newest
+
+    def _order(
+        self,
+        backup: Backup | None,
+        peers: Sequence[MemberMetadata],
+        absent: Sequence[MemberMetadata],
+    ) -> RestoreOrder:
+        starting = [peer.name for peer in peers if peer.has_data and not peer.cluster_id]
+        others = [name for name in starting if name != self._context.options.member.name]
+        if others:
+            raise Conflict(f"{', '.join(others)} is starting: try again in a moment")
+        replaces = replaced_clusters(peers) | {peer.cluster_id for peer in (*peers, *absent)}
+        if backup is not None and backup.cluster_id:
+            replaces.add(int(backup.cluster_id, 16))
+        return RestoreOrder(
+            given_at=self._context.clock.now(),
+            machine=self._context.options.member.name,
+            backup=backup.id if backup is not None else "",
+            replaces=tuple(sorted(replaces - {0})),
+        )
+
+    def _steps(self, owners: Sequence[str], backup: Backup | None) -> tuple[str, ...]:
+        own = self._context.options.member.name
+        steps = []
+        if own in owners:
+            steps.append(f"etcd stops on {own}, and its data is set aside")
+        if others := [name for name in owners if name != own]:
+            names = ", ".join(others)
+            steps.append(
+                f"the same happens on {names}"
+                if self._context.machines.are_trusted
+                else f"you run `decube cluster restore --replace-data` on {names} too, because "
+                "gossip is not encrypted"
+            )
+        content = f"with the backup {backup.id}" if backup is not None else "without data"
+        return (
+            *steps,
+            f"{own} bootstraps the cluster again, {content}",
+            "the other machines join it",
+        )
+
+
+def _describe_data_loss(owners: Sequence[str], missing: int, backup: Backup | None) -> str:
+    """Describe the data that a restore replaces, "" if all machines are reachable and empty."""
+    state = f"the state of {backup.created_at:%F %T} UTC" if backup is not None else "nothing"
+    if owners:
+        return f"replace the data on {', '.join(owners)} by {state}"
+    if missing > 0:
+        absent = "a machine that is" if missing == 1 else f"{missing} machines that are"
+        return f"replace the data on {absent} not here, if there is any, by {state}"
+    return ""

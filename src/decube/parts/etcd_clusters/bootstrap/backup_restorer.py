@@ -1,0 +1,148 @@
+"""Restores a lost cluster from a backup, as part of its bootstrap.
+
+This happens automatically only if no machine of the cluster has data. The proposer picks the newest
+backup, and each machine fetches and verifies it before accepting. An unreachable backup location
+blocks the proposal, because it might hold data. For a restore by command, see `restore_orders`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import secrets
+import shutil
+from typing import TYPE_CHECKING
+
+import structlog
+
+from decube.kit.errors import Conflict, NotFound
+from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
+from decube.parts.etcd_clusters.backups.retention import revision_bump
+from decube.parts.etcd_clusters.peers.metadata import (
+    BootstrapProposal,
+    InitialMember,
+    RestoreSource,
+)
+from decube.parts.etcd_clusters.process.binary import Version
+from decube.parts.etcd_clusters.process.options import InitialCluster
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.parts.etcd_clusters.backups.manifest import Backup
+    from decube.parts.etcd_clusters.backups.service import BackupService
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
+    from decube.parts.etcd_clusters.peers.metadata import RestoreOrder
+
+_log = structlog.get_logger("decube.cluster")
+
+
+class BackupRestorer:
+    """Chooses a backup, downloads it, and restores it into the member's data directory."""
+
+    def __init__(self, context: ManagerContext, backups: BackupService) -> None:
+        self._context = context
+        self._backups = backups
+        self._directory = context.options.directory / "restore"
+
+    async def choose(self) -> RestoreSource | None:
+        """Return the backup to bootstrap from, or None to bootstrap an empty cluster.
+
+        Raises `Conflict` if an administrator must decide, and what the location raises.
+        """
+        if self._context.options.restore == "never":
+            return None
+        newest = await self._backups.newest()
+        if newest is None:
+            return None
+        if self._context.options.restore == "ask":
+            raise Conflict(
+                f"no machine has data, and there is a backup of {newest.created_at:%F %T} UTC: "
+                "`decube cluster restore` restores it, and with --empty the cluster starts "
+                "without data"
+            )
+        return await self.source(newest)
+
+    async def source(self, backup: Backup) -> RestoreSource:
+        """Fetch and verify a backup, and return its checksum and revision bump."""
+        checksum = await self._fetch(backup)
+        tool = await self._tool()
+        raise_by = revision_bump(backup, self._context.clock.now()) if tool.raises_revision else 0
+        return RestoreSource(backup=backup.id, checksum=checksum, raise_revision_by=raise_by)
+
+    async def restore_alone(self, order: RestoreOrder) -> InitialCluster:
+        """Restore the backup of an order, and return a single-member initial cluster."""
+        member = self._context.options.member
+        only_member = InitialMember(member.name, member.peer_url)
+        token = new_token()
+        if order.backup:
+            source = await self.source(await self.find(order.backup))
+            proposal = BootstrapProposal(
+                round=0, proposer=only_member.name, founders=(only_member,), token=token
+            )
+            await self.restore(proposal, source)
+        return InitialCluster(
+            members={only_member.name: only_member.peer_url}, state="new", token=token
+        )
+
+    async def find(self, backup_id: str) -> Backup:
+        """Return a backup by its id. Raises `NotFound`."""
+        for backup in await self._backups.list():
+            if backup.id == backup_id:
+                return backup
+        raise NotFound(
+            f"there is no backup {backup_id} in the location of this machine",
+            hint="`decube cluster snapshot list` shows the backups",
+        )
+
+    async def prepare(self, source: RestoreSource) -> None:
+        """Fetch a backup if necessary, and verify its checksum. Raises `Conflict` if it differs."""
+        if await self._fetch(await self.find(source.backup)) != source.checksum:
+            raise Conflict(f"the backup {source.backup} differs from that of other machines")
+
+    async def _fetch(self, backup: Backup) -> str:
+        """Download the database of a backup, and return its SHA-256."""
+        if backup.etcd_version:
+            self._context.binaries.select_for_data(Version.parse(backup.etcd_version))
+        database = self._database(backup.id)
+        if not await asyncio.to_thread(database.exists):
+            self._directory.mkdir(mode=0o700, exist_ok=True)
+            await self._backups.fetch(backup, database)
+        return await asyncio.to_thread(_sha256, database)
+
+    async def restore(self, proposal: BootstrapProposal, source: RestoreSource) -> None:
+        """Restore a backup into the local data directory, with the proposal's initial members."""
+        options = self._context.options
+        restored = options.member.directory / "restored"
+        await self.prepare(source)
+        await asyncio.to_thread(shutil.rmtree, restored, ignore_errors=True)
+        tool = await self._tool()
+        await tool.restore(
+            self._database(source.backup),
+            restored,
+            name=options.member.name,
+            initial_cluster={member.name: member.peer_url for member in proposal.founders},
+            token=proposal.token,
+            peer_url=options.member.peer_url,
+            raise_revision_by=source.raise_revision_by,
+        )
+        await asyncio.to_thread(self._context.disk.install_restored, restored)
+        await asyncio.to_thread(shutil.rmtree, restored, ignore_errors=True)
+        await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
+        _log.warning("restored a backup", id=source.backup)
+
+    async def _tool(self) -> RestoreTool:
+        return await asyncio.to_thread(RestoreTool.find, self._context.binary.path)
+
+    def _database(self, backup_id: str) -> Path:
+        return self._directory / f"{backup_id}.db"
+
+
+def new_token() -> str:
+    """Return a random `--initial-cluster-token`, which keeps clusters from mixing."""
+    return f"decube-{secrets.token_hex(8)}"
+
+
+def _sha256(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()

@@ -1,0 +1,248 @@
+"""Executes the bootstrap protocol: a machine without data bootstraps a cluster, or joins one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from decube.kit.errors import DecubeError
+from decube.parts.etcd_clusters.bootstrap.absent_data import bootstrap_blocker, machines_with_data
+from decube.parts.etcd_clusters.bootstrap.agreement import (
+    Accept,
+    Bootstrap,
+    BootstrapStep,
+    Commit,
+    Join,
+    Propose,
+    Rebootstrap,
+    Wait,
+    next_step,
+)
+from decube.parts.etcd_clusters.bootstrap.backup_restorer import new_token
+from decube.parts.etcd_clusters.bootstrap.membership import SPARE
+from decube.parts.etcd_clusters.bootstrap.restore_orders import newer_order, with_old_data
+from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
+from decube.parts.etcd_clusters.peers.metadata import BootstrapProposal
+from decube.parts.etcd_clusters.process.options import InitialCluster
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.etcd_clusters.bootstrap.backup_restorer import BackupRestorer
+    from decube.parts.etcd_clusters.bootstrap.membership import Membership
+    from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
+    from decube.parts.etcd_clusters.peers.metadata import (
+        InitialMember,
+        MemberMetadata,
+        RestoreOrder,
+    )
+
+# A cluster of one first waits this long for peers, if discovery is configured.
+_PEER_WAIT_S: Final = 5.0
+_WAIT_S_MAX: Final = 1.0
+_log = structlog.get_logger("decube.cluster")
+
+
+class Bootstrapper:
+    """Executes the steps that `agreement` and the restore orders decide, and persists each."""
+
+    def __init__(
+        self,
+        context: ManagerContext,
+        membership: Membership,
+        restorer: BackupRestorer,
+        orders: RestoreOrders,
+    ) -> None:
+        self._options = context.options
+        self._disk = context.disk
+        self._state_file = context.state_file
+        self._machines = context.machines
+        self._membership = membership
+        self._restorer = restorer
+        self._orders = orders
+
+    async def find_cluster(self) -> InitialCluster:
+        """Bootstrap or join a cluster, and return the initial cluster to start etcd with."""
+        self._reset()
+        if self._options.has_peers and self._options.size == 1:
+            await self._machines.wait_for_change(_PEER_WAIT_S)
+        while True:
+            if self._orders.must_set_data_aside():
+                self._orders.mark_data_set_aside()
+                self._reset()
+            self.remember_others()
+            initial_cluster = await self._execute(self._next_step())
+            if initial_cluster is not None:
+                return initial_cluster
+
+    def _next_step(self) -> BootstrapStep:
+        """Return the next step. A pending restore order overrides the bootstrap protocol."""
+        own, others = self._machines.metadata, self._machines.alive()
+        step = next_step(own, others, has_started_etcd=self._state_file.current.founded)
+        if isinstance(step, Join):
+            return step
+        if self._state_file.current.order_step != "done":
+            return self._follow_order(own, others)
+        if isinstance(step, Propose | Accept | Commit) and (
+            reason := bootstrap_blocker(
+                own,
+                self._machines.others(),
+                self._state_file.current.with_data,
+                self._machines.missing(),
+            )
+        ):
+            return Wait(reason)
+        return step
+
+    def _follow_order(self, own: MemberMetadata, others: Sequence[MemberMetadata]) -> BootstrapStep:
+        """Bootstrap the cluster of a restore order, or wait for the machine that does."""
+        order = self._orders.to_bootstrap
+        if order is None:
+            return Wait(f"{self._orders.waits_for} bootstraps the cluster again")
+        if rival := newer_order(order, others):
+            return Wait(f"{rival.machine} bootstraps the cluster again")
+        if old := with_old_data(own, others):
+            return Wait(self._orders.remedy(old))
+        return Rebootstrap(order)
+
+    def remember_others(self) -> None:
+        """Persist which other machines have data, in case they are unreachable after a restart."""
+        with_data = machines_with_data(
+            self._machines.metadata, self._machines.others(), self._state_file.current.with_data
+        )
+        self._state_file.update(with_data=with_data)
+
+    def remember_data(self) -> None:
+        """Persist that etcd has created data, so that its proposal is never used again."""
+        state = self._state_file.current
+        if (state.joining != NO_MEMBER or not state.has_started) and self._disk.has_data:
+            committed = state.accepted is not None
+            self._state_file.update(
+                committed=committed, founded=committed, has_started=True, joining=NO_MEMBER
+            )
+            self._machines.update(committed=committed)
+
+    def _reset(self) -> None:
+        """Reset to the state without data, and drop a proposal whose data has been lost."""
+        moved = self._disk.set_aside("incomplete")
+        if moved is not None:
+            _log.warning("an incomplete data directory was set aside", path=str(moved))
+        if self._state_file.current.has_started:
+            self._state_file.update(
+                accepted=None, committed=False, founded=False, has_started=False
+            )
+        state = self._state_file.current
+        self._machines.update(
+            phase="waiting",
+            has_data=False,
+            member_id=NO_MEMBER,
+            cluster_id=0,
+            round=state.round,
+            accepted=state.accepted,
+            committed=state.committed,
+        )
+
+    async def _execute(self, step: BootstrapStep) -> InitialCluster | None:
+        """Execute one step. Return the initial cluster once etcd can start."""
+        match step:
+            case Propose(round_number, members):
+                await self._propose(round_number, members)
+            case Accept(proposal):
+                if await self._verify_proposal(proposal):
+                    self._accept(proposal)
+            case Commit(_):
+                self._state_file.update(committed=True)
+                self._machines.update(committed=True)
+            case Bootstrap(proposal):
+                return await self._bootstrap(proposal)
+            case Rebootstrap(order):
+                return await self._rebootstrap(order)
+            case Join(urls):
+                result = await self._membership.join(urls)
+                if isinstance(result, InitialCluster):
+                    self._state_file.update(accepted=None, committed=False, founded=False)
+                    self._machines.update(accepted=None, committed=False)
+                    return result
+                await self._wait(result)
+            case Wait(reason):
+                await self._wait(reason)
+        return None
+
+    async def _bootstrap(self, proposal: BootstrapProposal) -> InitialCluster | None:
+        """Start as an initial member, unless the others have since replaced this machine."""
+        if await self._membership.is_replaced():
+            self._state_file.update(accepted=None, committed=False)
+            self._machines.update(accepted=None, committed=False)
+            return None
+        members = {member.name: member.peer_url for member in proposal.founders}
+        _log.info("bootstraps a cluster", members=", ".join(members))
+        if proposal.source is not None:
+            await self._restorer.restore(proposal, proposal.source)
+        self._state_file.update(committed=True, founded=True)
+        self._machines.update(committed=True)
+        return InitialCluster(members=members, state="new", token=proposal.token)
+
+    async def _rebootstrap(self, order: RestoreOrder) -> InitialCluster | None:
+        """Bootstrap a single-member cluster for a restore order."""
+        _log.warning("bootstraps the cluster again", backup=order.backup or "none")
+        try:
+            return await self._restorer.restore_alone(order)
+        except DecubeError as error:
+            await self._wait(error.message)
+            return None
+
+    async def _propose(self, round_number: int, members: tuple[InitialMember, ...]) -> None:
+        """Propose a cluster, based on the newest backup if there is one."""
+        try:
+            source = await self._restorer.choose()
+        except DecubeError as error:
+            await self._wait(_message_with_hint(error))
+            return
+        proposal = BootstrapProposal(
+            round=round_number,
+            proposer=self._options.member.name,
+            founders=members,
+            token=new_token(),
+            source=source,
+        )
+        self._accept(proposal)
+
+    async def _verify_proposal(self, proposal: BootstrapProposal) -> bool:
+        """Fetch and verify the backup of a proposal. Return whether this machine can accept it.
+
+        A proposal without a backup is rejected if this machine knows one, since backup locations
+        can differ.
+        """
+        try:
+            if proposal.source is not None:
+                await self._restorer.prepare(proposal.source)
+            elif (own := await self._restorer.choose()) is not None:
+                await self._wait(
+                    f"{proposal.proposer} has no backup, but this machine has {own.backup}: run "
+                    "`decube cluster restore` here"
+                )
+                return False
+        except DecubeError as error:
+            await self._wait(_message_with_hint(error))
+            return False
+        return True
+
+    def _accept(self, proposal: BootstrapProposal) -> None:
+        self._state_file.update(round=proposal.round, accepted=proposal, committed=False)
+        self._machines.update(
+            round=proposal.round, accepted=proposal, committed=False, reason="", phase="waiting"
+        )
+
+    async def _wait(self, reason: str) -> None:
+        if reason != self._machines.metadata.reason:
+            _log.info("waits", reason=reason)
+        phase = "spare" if reason == SPARE else "waiting"
+        self._machines.update(phase=phase, reason=reason)
+        await self._machines.wait_for_change(_WAIT_S_MAX)
+
+
+def _message_with_hint(error: DecubeError) -> str:
+    hint = error.details.get("hint")
+    return f"{error.message}: {hint}" if hint else error.message

@@ -1,1 +1,0 @@
-"""Automatic changes of a cluster: observed, planned, then applied one at a time."""

@@ -1,0 +1,41 @@
+"""The state and clients that all components of one manager share."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.kit.clock import SystemClock
+
+if TYPE_CHECKING:
+    from decube.kit.clock import Clock
+    from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
+    from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
+    from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries
+    from decube.parts.etcd_clusters.machine.disk import MemberDisk
+    from decube.parts.etcd_clusters.machine.history import EventHistory
+    from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
+    from decube.parts.etcd_clusters.options import ManagerOptions
+    from decube.parts.etcd_clusters.peers.machines import GossipView
+    from decube.parts.etcd_clusters.process.binary import EtcdBinary
+
+_SYSTEM_CLOCK: Final = SystemClock()
+
+
+class ManagerContext(NamedTuple):
+    """This machine's options and local state, its gossip view, and its etcd clients."""
+
+    options: ManagerOptions
+    binaries: EtcdBinaries
+    disk: MemberDisk
+    state_file: ManagerStateFile
+    machines: GossipView
+    etcd: EtcdGatewayClient
+    # The cluster's shared keys and event history, accessed through the local member.
+    keys: SharedKeys
+    events: EventHistory
+    clock: Clock = _SYSTEM_CLOCK
+
+    @property
+    def binary(self) -> EtcdBinary:
+        """The etcd binary in use. An upgrade changes it."""
+        return self.binaries.current

@@ -1,0 +1,66 @@
+"""The cluster's event history: the changes made by managers and administrators.
+
+Each event is a key below `/decube/cluster/events/`, ordered by time. Without quorum, an event
+appears only in its manager's log.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+
+from decube.kit.clock import SystemClock
+from decube.kit.errors import DecubeError
+from decube.parts.etcd_clusters.etcd_api.shared_keys import PREFIX
+from decube.parts.etcd_clusters.types import HistoryEvent
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.kit.clock import Clock
+    from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
+
+EVENTS_MAX: Final = 1000
+_EVENTS: Final = PREFIX + b"events/"
+_END: Final = PREFIX + b"events0"
+_SYSTEM_CLOCK: Final = SystemClock()
+_log = structlog.get_logger("decube.cluster")
+
+
+class EventHistory:
+    """Records and reads the cluster's event history on behalf of one machine."""
+
+    def __init__(self, keys: SharedKeys, machine: str, clock: Clock = _SYSTEM_CLOCK) -> None:
+        self._keys = keys
+        self._machine = machine
+        self._clock = clock
+
+    def with_keys(self, keys: SharedKeys) -> EventHistory:
+        """Return the same history, accessed through another member."""
+        return EventHistory(keys, self._machine, self._clock)
+
+    async def record(self, action: str, details: str = "") -> None:
+        """Log an event, and add it to the history if the cluster accepts writes."""
+        _log.info(action, details=details)
+        timestamp = self._clock.now().isoformat(timespec="microseconds").replace("+00:00", "Z")
+        event = HistoryEvent(at=timestamp, machine=self._machine, action=action, details=details)
+        try:
+            key = _EVENTS + f"{timestamp}-{self._machine}".encode()
+            await self._keys.put(key, msgspec.json.encode(event))
+        except DecubeError as error:
+            _log.warning(
+                "failed to store an event in the history", action=action, error=error.message
+            )
+
+    async def read(self) -> Sequence[HistoryEvent]:
+        """Return the history, oldest first."""
+        response = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
+        return [msgspec.json.decode(row.value, type=HistoryEvent) for row in response.kvs]
+
+    async def prune(self) -> None:
+        """Delete the oldest events beyond the limit."""
+        response = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
+        if len(response.kvs) > EVENTS_MAX:
+            await self._keys.delete(_EVENTS, response.kvs[-EVENTS_MAX].key)

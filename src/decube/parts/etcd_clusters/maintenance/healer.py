@@ -1,0 +1,193 @@
+"""Removes dead and surplus members. Runs on the leader's machine.
+
+Members are removed one at a time: after a backup, under the cluster lock, and followed by a
+cool-down. The plan is computed again before the removal, because the backup took time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from datetime import datetime
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+
+from decube.kit.clock import SystemClock
+from decube.kit.errors import DecubeError
+from decube.parts.etcd_clusters.etcd_api.shared_keys import cluster_lock
+from decube.parts.etcd_clusters.maintenance.removal_plan import (
+    KeepMembers,
+    ObservedMember,
+    RemovalInputs,
+    RemoveMember,
+    plan_removal,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable
+
+    from decube.kit.clock import Clock
+    from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
+    from decube.parts.etcd_clusters.etcd_api.messages import Member, MemberId, MemberListResponse
+    from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedSettings
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
+    from decube.parts.etcd_clusters.peers.machines import GossipView
+
+_INTERVAL_S: Final = 2.0
+COOL_DOWN_S: Final = 60.0
+# Reasons contain a changing number of seconds, which must not cause a new log line.
+_NUMBER: Final = re.compile(r"\b\d+\b")
+_SYSTEM_CLOCK: Final = SystemClock()
+_log = structlog.get_logger("decube.cluster")
+
+
+class Healer:
+    """Plans and applies member removals. `waits_for` is why the next one is blocked."""
+
+    def __init__(self, context: ManagerContext, back_up: Callable[[], Awaitable[object]]) -> None:
+        self._options = context.options
+        self._etcd = context.etcd
+        self._machines = context.machines
+        self._keys = context.keys
+        self._events = context.events
+        self._clock = context.clock
+        self._back_up = back_up
+        self._liveness = LivenessTracker(context.etcd, context.machines, context.clock)
+        self.waits_for = ""
+
+    async def run(self) -> None:
+        """Check the members every few seconds, until cancelled."""
+        while True:
+            try:
+                await self._heal()
+            except DecubeError as error:
+                _log.debug("failed to check the members", error=error.message)
+                self.waits_for = error.message
+            await self._clock.sleep(_INTERVAL_S)
+
+    async def _heal(self) -> None:
+        if not await self._is_leader():
+            self._liveness.reset()
+            self.waits_for = ""
+            return
+        planned, shared = await self._plan()
+        reason = planned.waits_for if isinstance(planned, KeepMembers) else planned.reason
+        if isinstance(planned, RemoveMember) and shared.paused:
+            reason = f"{reason}, but automatic changes are paused ({shared.paused})"
+        if reason and _NUMBER.sub("", reason) != _NUMBER.sub("", self.waits_for):
+            _log.warning("the cluster needs a change", reason=reason)
+        self.waits_for = reason
+        if isinstance(planned, RemoveMember) and not shared.paused:
+            await self._apply(planned)
+
+    async def _is_leader(self) -> bool:
+        try:
+            status = await self._etcd.status(self._options.local_url)
+        except DecubeError:
+            return False
+        return status.leader == status.header.member_id
+
+    async def _plan(self) -> tuple[RemoveMember | KeepMembers, SharedSettings]:
+        url = self._options.local_url
+        member_list = await self._etcd.list_members(url)
+        shared = await self._keys.settings()
+        members = await self._liveness.probe(member_list, member_list.header.member_id)
+        spares = sum(peer.phase in ("waiting", "spare") for peer in self._machines.alive())
+        inputs = RemovalInputs(
+            members=members,
+            size=self._machines.desired_size(shared.size),
+            spares=spares,
+            dead_after_s=self._options.dead_after_s,
+            cool_down_s=self._cool_down_s(shared),
+        )
+        return plan_removal(inputs), shared
+
+    def _cool_down_s(self, shared: SharedSettings) -> float:
+        if not shared.healed_at:
+            return 0.0
+        since = self._clock.now() - datetime.fromisoformat(shared.healed_at)
+        # A clock that was set back must not stop the healing for long.
+        return min(COOL_DOWN_S, COOL_DOWN_S - since.total_seconds())
+
+    async def _apply(self, planned: RemoveMember) -> None:
+        """Back up the cluster, then remove a member if the plan still says so."""
+        await self._back_up()
+        async with cluster_lock(self._keys, self._options.member.name, "removing a member"):
+            replanned, shared = await self._plan()
+            if not isinstance(replanned, RemoveMember) or replanned.member.id != planned.member.id:
+                return
+            if shared.paused:
+                return
+            await self._etcd.remove(self._options.local_url, replanned.member.id)
+            timestamp = self._clock.now().isoformat()
+            await self._keys.change_settings(
+                lambda settings: msgspec.structs.replace(settings, healed_at=timestamp)
+            )
+        await self._events.record(f"removed {replanned.member.name}", replanned.reason)
+
+
+class LivenessTracker:
+    """Tracks how long each member has been unresponsive.
+
+    A manager starts with an empty record, also when its member becomes the leader. So a false
+    suspicion costs a delay, never a member.
+    """
+
+    def __init__(
+        self, etcd: EtcdGatewayClient, machines: GossipView, clock: Clock = _SYSTEM_CLOCK
+    ) -> None:
+        self._etcd = etcd
+        self._machines = machines
+        self._clock = clock
+        self._dead_since: dict[MemberId, float] = {}
+
+    async def probe(
+        self, member_list: MemberListResponse, leader: MemberId
+    ) -> tuple[ObservedMember, ...]:
+        """Probe all members, and return how long each has been dead."""
+        responding = await asyncio.gather(*map(self._responds, member_list.members))
+        heard = self._alive_in_gossip()
+        now_s = self._clock.monotonic_s()
+        self._dead_since = {
+            member.id: self._dead_since.get(member.id, now_s)
+            for member, responds in zip(member_list.members, responding, strict=True)
+            if not responds and not heard.intersection(member.peer_urls)
+        }
+        return tuple(
+            ObservedMember(
+                id=member.id,
+                name=member.name or f"{member.id:x}",
+                is_learner=member.is_learner,
+                is_leader=member.id == leader,
+                responds=responds,
+                dead_s=now_s - self._dead_since.get(member.id, now_s),
+            )
+            for member, responds in zip(member_list.members, responding, strict=True)
+        )
+
+    def reset(self) -> None:
+        """Forget all suspicions, because this machine has not been probing."""
+        self._dead_since.clear()
+
+    def _alive_in_gossip(self) -> set[str]:
+        """Return the peer URLs of the machines that are alive in gossip."""
+        own = self._machines.metadata.peer_url
+        return {own, *(peer.peer_url for peer in self._machines.alive())}
+
+    async def _responds(self, member: Member) -> bool:
+        """Return whether a member responds on its client port or its peer port."""
+        if await _any_succeeds(self._etcd.status(url) for url in member.client_urls):
+            return True
+        return await _any_succeeds(self._etcd.versions(url) for url in member.peer_urls)
+
+
+async def _any_succeeds(calls: Iterable[Awaitable[object]]) -> bool:
+    for call in calls:
+        try:
+            await call
+        except DecubeError:
+            continue
+        return True
+    return False

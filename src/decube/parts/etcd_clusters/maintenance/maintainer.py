@@ -1,0 +1,75 @@
+"""The maintenance loop of the local member. It runs the most urgent pending task first."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from decube.kit.errors import DecubeError
+from decube.parts.etcd_clusters.cluster_state import fetch_cluster_state
+from decube.parts.etcd_clusters.maintenance.alarms import AlarmHandler
+from decube.parts.etcd_clusters.maintenance.defragmentation import Defragmenter
+from decube.parts.etcd_clusters.maintenance.rolling_restart import RollingRestarter
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
+    from decube.parts.etcd_clusters.machine.context import ManagerContext
+    from decube.parts.etcd_clusters.pki.renewal import CertificateRenewer
+
+_INTERVAL_S: Final = 5.0
+_log = structlog.get_logger("decube.cluster")
+
+
+class Maintainer:
+    """Runs the local member's maintenance tasks. `waits_for` is why the next is blocked."""
+
+    def __init__(
+        self,
+        context: ManagerContext,
+        lifecycle: MemberLifecycle,
+        certificates: CertificateRenewer,
+        back_up: Callable[[], Awaitable[object]],
+    ) -> None:
+        self._context = context
+        self._lifecycle = lifecycle
+        self._tasks = (
+            AlarmHandler(context, lifecycle),
+            RollingRestarter(context, lifecycle, back_up),
+            Defragmenter(context),
+        )
+        self._certificates = certificates
+        self.waits_for = ""
+
+    async def run(self) -> None:
+        """Run maintenance every few seconds while etcd is up, until cancelled."""
+        while True:
+            await self._lifecycle.running.wait()
+            await self._context.clock.sleep(_INTERVAL_S)
+            try:
+                reason = await self._maintain()
+            except DecubeError as error:
+                _log.debug("the maintenance waits", error=error.message)
+                reason = error.message if self.waits_for else ""
+            self._report(reason)
+
+    async def _maintain(self) -> str:
+        """Offer each task a turn, stopping at the first with work. Return why that is blocked."""
+        state = await fetch_cluster_state(self._context)
+        await self._context.binaries.rescan()
+        self._context.machines.update(
+            installed=self._context.binaries.versions,
+            needs_restart=self._lifecycle.is_outdated,
+        )
+        for task in self._tasks:
+            reason = await task.maintain(state)
+            if reason is not None:
+                return reason
+        return self._certificates.problem
+
+    def _report(self, reason: str) -> None:
+        if reason and reason != self.waits_for:
+            _log.info("the maintenance waits", reason=reason)
+        self.waits_for = reason

@@ -1,0 +1,145 @@
+"""The gossip view of the cluster: this machine's member metadata, and its peers' metadata."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import structlog
+
+from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.clock import SystemClock
+from decube.kit.errors import DecubeError
+from decube.parts.etcd_clusters.peers.metadata import (
+    MemberMetadata,
+    decode_metadata,
+    encode_metadata,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.kit.clock import Clock
+    from decube.parts.etcd_clusters.discovery.discovery import Discovery
+    from decube.parts.etcd_clusters.peers.gossip import Gossip
+
+_SYSTEM_CLOCK: Final = SystemClock()
+# A new machine must find the others quickly. A running one learns of new machines by gossip, so it
+# runs discovery rarely.
+_DISCOVERY_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=15.0)
+_RUNNING_DISCOVERY_INTERVAL_S: Final = 300.0
+_log = structlog.get_logger("decube.cluster")
+
+
+class Machine(msgspec.Struct, frozen=True):
+    """Another machine as seen by gossip. `silent_s` is the time since it was last heard from."""
+
+    address: str
+    state: str
+    silent_s: float
+    metadata: MemberMetadata | None
+
+
+class GossipView:
+    """Publishes this machine's member metadata, and reads the metadata of the other machines.
+
+    `are_trusted` is true if gossip is encrypted, so that metadata cannot be forged. `address` is
+    this machine's advertised gossip address.
+    """
+
+    def __init__(
+        self,
+        gossip: Gossip,
+        metadata: MemberMetadata,
+        *,
+        address: str = "",
+        are_trusted: bool = False,
+        clock: Clock = _SYSTEM_CLOCK,
+    ) -> None:
+        self._gossip = gossip
+        self._clock = clock
+        self.metadata = metadata
+        self.are_trusted = are_trusted
+        self._address = address
+        # The addresses from the last discovery, None before the first.
+        self._discovered: Sequence[str] | None = None
+
+    def update(self, **fields: object) -> None:
+        """Update fields of this machine's metadata, and publish it if it changed."""
+        changed = msgspec.structs.replace(self.metadata, **fields)
+        if changed != self.metadata:
+            self.metadata = changed
+            self._gossip.publish(encode_metadata(changed))
+
+    def others(self) -> tuple[Machine, ...]:
+        """Return all other machines, also dead ones."""
+        return tuple(
+            Machine(peer.address, peer.state, peer.silent_s, decode_metadata(peer.metadata))
+            for peer in self._gossip.peers()
+        )
+
+    def alive(self) -> list[MemberMetadata]:
+        """Return the metadata of the other machines that are alive."""
+        return [
+            machine.metadata
+            for machine in self.others()
+            if machine.metadata is not None and machine.state == "alive"
+        ]
+
+    def missing(self) -> int | None:
+        """Return a lower bound for the number of discovered machines that gossip cannot reach.
+
+        Returns None before the first discovery. A machine can be discovered under another address
+        than it advertises, so each live machine that was not discovered may explain one silent
+        address.
+        """
+        if self._discovered is None:
+            return None
+        present = {machine.address for machine in self.others() if machine.state == "alive"} | {
+            self._address
+        }
+        discovered = set(self._discovered)
+        return max(0, len(discovered - present) - len(present - discovered))
+
+    def desired_size(self, override: int) -> int:
+        """Return the desired number of members. A non-zero `override`, set by a resize, wins.
+
+        Otherwise the largest size in any machine's configuration counts, so that during a rolling
+        change no member is removed that others have just added. Unreachable machines count too.
+        """
+        others = [machine.metadata for machine in self.others() if machine.metadata is not None]
+        return override or max(peer.size for peer in (self.metadata, *others))
+
+    def running_urls(self, cluster_id: int = 0) -> list[str]:
+        """Return the client URLs of the other running members, of one cluster or of any."""
+        return sorted(
+            peer.client_url
+            for peer in self.alive()
+            if peer.phase == "running" and cluster_id in (0, peer.cluster_id)
+        )
+
+    async def wait_for_change(self, within_s: float) -> None:
+        """Wait until the state or metadata of another machine changes."""
+        await self._gossip.wait_for_change(within_s)
+
+    async def run_discovery(self, discovery: Discovery) -> None:
+        """Run discovery periodically, and pass its addresses to gossip as seeds."""
+        backoff = Backoff(_DISCOVERY_BACKOFF, clock=self._clock)
+        previous: Sequence[str] = ()
+        while True:
+            try:
+                addresses = await discovery.find()
+            except DecubeError as error:
+                _log.warning("discovery failed", error=error.message)
+                self._discovered = self._discovered or ()
+            else:
+                if addresses != previous:
+                    _log.info("found machines", addresses=", ".join(addresses))
+                    previous = addresses
+                    backoff.reset()
+                self._discovered = addresses
+                self._gossip.join(addresses)
+            if self.metadata.phase == "running":
+                await self._clock.sleep(_RUNNING_DISCOVERY_INTERVAL_S)
+            else:
+                await backoff.pause()

@@ -1,0 +1,1 @@
+"""The CA and the TLS certificates of etcd: issuing, renewal and expiry."""

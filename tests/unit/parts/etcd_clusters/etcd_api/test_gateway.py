@@ -1,0 +1,37 @@
+"""Answers of etcd members."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from typing import TYPE_CHECKING
+
+import msgspec
+from tests.support.http_server import responding, send
+
+from decube.parts.etcd_clusters.etcd_api.gateway import Gateway, GatewayTarget
+
+if TYPE_CHECKING:
+    from http.server import BaseHTTPRequestHandler
+
+
+class Answer(msgspec.Struct):
+    """An answer that knows which thread has decoded it."""
+
+    thread: int = 0
+
+    def __post_init__(self) -> None:
+        """Note the thread."""
+        self.thread = threading.get_ident()
+
+
+def test_answers_are_decoded_in_one_thread() -> None:
+    """Each call decoded in its own thread: the first ones could end the manager by SIGSEGV."""
+
+    def respond(request: BaseHTTPRequestHandler) -> None:
+        send(request, b"{}")
+
+    with responding(respond) as address:
+        target = GatewayTarget(f"http://{address}", "/version", timeout_s=5)
+        answer = asyncio.run(Gateway().call(target, None, Answer))
+    assert answer.thread == threading.get_ident()
