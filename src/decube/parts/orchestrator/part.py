@@ -15,7 +15,7 @@ from decube.parts.orchestrator.apiserver.audit import Auditor
 from decube.parts.orchestrator.apiserver.flat_pods import FlatPodWriter
 from decube.parts.orchestrator.apiserver.router import Router
 from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
-from decube.parts.orchestrator.apiserver.streaming.tunnels import PodTunnels
+from decube.parts.orchestrator.apiserver.streaming.tunnels import AgentTunnels
 from decube.parts.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
 from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
 from decube.parts.orchestrator.controllers.certificate_signing import CertificateRequests
@@ -90,7 +90,7 @@ class OrchestratorPart(Part):
         self._controlling = asyncio.Lock()
         self.health = OrchestratorHealth(self._feeds, self._supervisor)
         links = AgentLinks(RandomIds())
-        self._known = Listers(self._leases, self._feeds, self._clock, PodTunnels(links))
+        self._known = Listers(self._leases, self._feeds, self._clock, AgentTunnels(links))
         resources = Registry(self._leases, self._clock, RandomIds(), self._leases, self._known)
         self._resources = resources
         self._token_key = TokenKey(identity.secret)

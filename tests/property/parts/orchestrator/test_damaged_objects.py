@@ -24,7 +24,7 @@ from tests.support.stores import embedded
 from decube.parts.orchestrator.controllers.manager import planners
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds
-from decube.parts.orchestrator.model.schema.decoder import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.rows import decode, encode
@@ -81,7 +81,7 @@ def _damages(kind: ResourceKind, item: Object, name: str, uid: str) -> Iterator[
 
 def _empty(kind: ResourceKind) -> Object:
     metadata = {"name": "a", "namespace": "default"} if kind.is_namespaced else {"name": "a"}
-    return read({"metadata": metadata}, type_of(kind.api_version, kind.kind), Unknown())
+    return normalize({"metadata": metadata}, type_of(kind.api_version, kind.kind), UnknownFields())
 
 
 def _row(kind: ResourceKind, item: Object, value: bytes) -> KeyValue:

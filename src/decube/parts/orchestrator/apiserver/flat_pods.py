@@ -11,12 +11,13 @@ rejection changes nothing.
 from __future__ import annotations
 
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.apiserver.http.request_info import Target
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.storage.records import PHASES
@@ -27,8 +28,8 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.model.pod_writes import PodPatch, PodReference
     from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.errors import Reason
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -67,7 +68,7 @@ class FlatPodWriter:
         with _translated_errors():
             self._access.authorize(user, Target(PODS, "update", pod.namespace, pod.name))
             current = await self._registry.get(PODS, pod.namespace, pod.name)
-            check_preconditions(PODS, current, _preconditions_of(pod))
+            check_preconditions(PODS, cast(Object, current), _preconditions_of(pod))
             targets = _targets_of(current, pod, patch)
             for target in targets:
                 self._access.authorize(user, target)
@@ -113,14 +114,15 @@ class FlatPodWriter:
                 return {**stored, "status": {**stored["status"], "phase": patch.phase}}
             return {**stored, "metadata": stored["metadata"] | _metadata_of(patch)}
 
-        await self._registry.update(PODS, target.key, change, options)
+        await self._registry.update(target.kind, target.key, change, options)
 
 
-def _targets_of(current: Object, pod: PodReference, patch: PodPatch) -> list[Target]:
+def _targets_of(current: Pod, pod: PodReference, patch: PodPatch) -> list[Target]:
     """Return the Kubernetes requests that a patch translates to. Raises `Invalid`."""
     update = Target(PODS, "update", pod.namespace, pod.name)
     targets = []
-    if any(current["metadata"].get(key, {}) != value for key, value in _metadata_of(patch).items()):
+    metadata: Mapping[str, object] = current["metadata"]
+    if any(metadata.get(key, {}) != value for key, value in _metadata_of(patch).items()):
         targets.append(update)
     node = current["spec"].get("nodeName", "")
     if patch.node_name not in (None, node):

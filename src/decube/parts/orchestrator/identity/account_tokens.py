@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
-BINDABLE_KINDS: Final = {
+BINDABLE_KINDS: Final[Mapping[str, ResourceKind]] = {
     "pod": PODS,
     "secret": SECRETS,
     "node": NODES,

@@ -1,7 +1,7 @@
-"""The reasons why an object is invalid, in Kubernetes' words.
+"""The errors that make an object invalid, like `field.ErrorList`, with Kubernetes' messages.
 
-causes.required("spec.selector")
-causes.invalid("spec.replicas", -1, "must be greater than or equal to 0")
+errors.required("spec.selector")
+errors.invalid("spec.replicas", -1, "must be greater than or equal to 0")
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 NOT_NEGATIVE: Final = "must be greater than or equal to 0"
 OMITTED: Final = object()
 IMMUTABLE: Final = "field is immutable"
-_CAUSES_MAX: Final = 256
+_ERRORS_MAX: Final = 256
 _CHARACTERS_MAX: Final = 256 * 1024
 _MESSAGE_CHARACTERS_MAX: Final = 16 * 1024
 
 
 class FieldError(msgspec.Struct, frozen=True):
-    """One reason, as it is in `details.causes` of an answer."""
+    """One validation error, as in `details.causes` of a `Status`."""
 
     reason: str
     message: str
@@ -36,95 +36,97 @@ class FieldError(msgspec.Struct, frozen=True):
         return f"{self.field}: {self.message}"
 
 
-_OMITTED_CAUSE: Final = FieldError(
+_TRUNCATION_MARKER: Final = FieldError(
     "FieldValueTooMany", "Too many: further errors are omitted", "<nil>"
 )
 
 
 class FieldErrors(list[FieldError]):
-    """Collects reasons.
+    """Collects validation errors, up to a limit.
 
-    Each item of a long list can be invalid, and each message can quote the whole list. So beyond
-    a limit, all reasons are one placeholder, and no value is formatted.
+    Every item of a long list can be invalid, and every message can quote the whole list. So beyond
+    the limit, errors become a single marker, and their values are not formatted.
     """
 
     _characters = 0
 
     def reported(self) -> list[FieldError]:
-        """Return the reasons that a response has."""
-        found = [cause for cause in self[:_CAUSES_MAX] if cause is not _OMITTED_CAUSE]
-        return found if len(found) == len(self) else [*found, _OMITTED_CAUSE]
+        """Return the errors for a response, with one marker in place of those beyond the limit."""
+        kept = [error for error in self[:_ERRORS_MAX] if error is not _TRUNCATION_MARKER]
+        return kept if len(kept) == len(self) else [*kept, _TRUNCATION_MARKER]
 
     def __str__(self) -> str:
-        """Return all reasons as one text, each once."""
-        texts = list(dict.fromkeys(map(str, self.reported())))
-        return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
+        """Return the distinct errors as one message, like `ErrorList.ToAggregate`."""
+        messages = list(dict.fromkeys(map(str, self.reported())))
+        return messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"
 
-    def required(self, field: str, detail: str = "") -> None:
-        """Say that a field is missing."""
-        self._add("FieldValueRequired", field, f"Required value{_after(detail)}")
+    def required(self, path: str, detail: str = "") -> None:
+        """Report a missing field, like `field.Required`."""
+        self._add("FieldValueRequired", path, f"Required value{_detail_suffix(detail)}")
 
-    def invalid(self, field: str, value: object, detail: str) -> None:
-        """Say what is wrong with a value, which is not shown if it is `OMITTED`."""
-        text = detail if value is OMITTED else f"{self._shown(value)}{_after(detail)}"
-        self._add("FieldValueInvalid", field, f"Invalid value: {text}")
+    def invalid(self, path: str, value: object, detail: str) -> None:
+        """Report an invalid value, like `field.Invalid`. The value `OMITTED` is not shown."""
+        message = detail if value is OMITTED else f"{self._format(value)}{_detail_suffix(detail)}"
+        self._add("FieldValueInvalid", path, f"Invalid value: {message}")
 
-    def wrong_type(self, field: str, value: object, detail: str) -> None:
-        """Say that a value has another type than its field."""
-        self._add("FieldValueTypeInvalid", field, f"Invalid value: {self._shown(value)}: {detail}")
+    def wrong_type(self, path: str, value: object, detail: str) -> None:
+        """Report a value of the wrong type, like `field.TypeInvalid`."""
+        self._add("FieldValueTypeInvalid", path, f"Invalid value: {self._format(value)}: {detail}")
 
-    def unsupported(self, field: str, value: object, choices: Iterable[str]) -> None:
-        """Say which values are possible: those of a set in the order of the alphabet."""
-        listed = sorted(choices) if isinstance(choices, AbstractSet) else choices
-        known = "" if self._is_full else ", ".join(map(shown, listed))
-        text = f"Unsupported value: {self._shown(value)}: supported values: {known}"
-        self._add("FieldValueNotSupported", field, text)
+    def unsupported(self, path: str, value: object, allowed: Iterable[str]) -> None:
+        """Report a value outside an enum, like `field.NotSupported`. A set is listed sorted."""
+        listed = sorted(allowed) if isinstance(allowed, AbstractSet) else allowed
+        supported = "" if self._is_full else ", ".join(map(format_value, listed))
+        message = f"Unsupported value: {self._format(value)}: supported values: {supported}"
+        self._add("FieldValueNotSupported", path, message)
 
-    def duplicate(self, field: str, value: object, detail: str = "") -> None:
-        """Say that a value is there twice."""
+    def duplicate(self, path: str, value: object, detail: str = "") -> None:
+        """Report a duplicate value, like `field.Duplicate`."""
         self._add(
-            "FieldValueDuplicate", field, f"Duplicate value: {self._shown(value)}{_after(detail)}"
+            "FieldValueDuplicate",
+            path,
+            f"Duplicate value: {self._format(value)}{_detail_suffix(detail)}",
         )
 
-    def forbidden(self, field: str, detail: str) -> None:
-        """Say that a field cannot be set, or not now."""
-        self._add("FieldValueForbidden", field, f"Forbidden: {detail}")
+    def forbidden(self, path: str, detail: str) -> None:
+        """Report a field that may not be set or changed, like `field.Forbidden`."""
+        self._add("FieldValueForbidden", path, f"Forbidden: {detail}")
 
-    def not_found(self, field: str, value: object) -> None:
-        """Say that a value refers to nothing."""
-        self._add("FieldValueNotFound", field, f"Not found: {self._shown(value)}")
+    def not_found(self, path: str, value: object) -> None:
+        """Report a reference to something that does not exist, like `field.NotFound`."""
+        self._add("FieldValueNotFound", path, f"Not found: {self._format(value)}")
 
-    def too_long(self, field: str, bytes_max: int) -> None:
-        """Say how long a value can be."""
-        text = f"Too long: may not be more than {bytes_max} bytes"
-        self._add("FieldValueTooLong", field, text)
+    def too_long(self, path: str, bytes_max: int) -> None:
+        """Report a value that exceeds a length, like `field.TooLong`."""
+        message = f"Too long: may not be more than {bytes_max} bytes"
+        self._add("FieldValueTooLong", path, message)
 
-    def too_many(self, field: str, number: int, number_max: int) -> None:
-        """Say how many items a list can have."""
-        text = f"Too many: {number}: must have at most {number_max} item{'s' * (number_max != 1)}"
-        self._add("FieldValueTooMany", field, text)
+    def too_many(self, path: str, count: int, count_max: int) -> None:
+        """Report a list with too many items, like `field.TooMany`."""
+        message = f"Too many: {count}: must have at most {count_max} item{'s' * (count_max != 1)}"
+        self._add("FieldValueTooMany", path, message)
 
-    def _add(self, reason: str, field: str, message: str) -> None:
+    def _add(self, reason: str, path: str, message: str) -> None:
         if self._is_full:
-            self.append(_OMITTED_CAUSE)
+            self.append(_TRUNCATION_MARKER)
         else:
             self._characters += len(message)
             self.append(
-                FieldError(reason, abridged(message, _MESSAGE_CHARACTERS_MAX), abridged(field))
+                FieldError(reason, abridged(message, _MESSAGE_CHARACTERS_MAX), abridged(path))
             )
 
-    def _shown(self, value: object) -> str:
-        return "" if self._is_full else shown(value)
+    def _format(self, value: object) -> str:
+        return "" if self._is_full else format_value(value)
 
     @property
     def _is_full(self) -> bool:
-        return len(self) >= _CAUSES_MAX or self._characters > _CHARACTERS_MAX
+        return len(self) >= _ERRORS_MAX or self._characters > _CHARACTERS_MAX
 
 
-def _after(detail: str) -> str:
+def _detail_suffix(detail: str) -> str:
     return f": {detail}" if detail else ""
 
 
-def shown(value: object) -> str:
-    """Return a value as messages quote it."""
+def format_value(value: object) -> str:
+    """Format a value as compact JSON, as error messages quote it."""
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.schema.decoder import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.patches.managed.entries import (
@@ -76,7 +76,7 @@ def type_of_kind(kind: ResourceKind) -> ObjectType:
 @cache
 def _built_in_type(kind: ResourceKind) -> ObjectType:
     struct = type_of(kind.api_version, kind.kind)
-    return ObjectType(shape_of(struct), read({}, struct, Unknown()))
+    return ObjectType(shape_of(struct), normalize({}, struct, UnknownFields()))
 
 
 def writer_of(kind: ResourceKind, options: WriteOptions, now: str) -> Writer:

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.validation.environment import default_env, valida
 from decube.parts.orchestrator.validation.images import PULL_POLICIES, default_pull_policy
 from decube.parts.orchestrator.validation.probes import PROBES, default_probes, validate_probes
 from decube.parts.orchestrator.validation.resources import (
-    round_quantities,
+    round_requirements,
     validate_resource_requirements,
 )
 from decube.parts.orchestrator.validation.security_contexts import (
@@ -62,9 +62,7 @@ def default_container(container: Container | EphemeralContainer) -> None:
         port.setdefault("protocol", "TCP")
     default_env(container)
     default_probes(container)
-    resources = container.get("resources", {})
-    round_quantities(resources.get("limits"))
-    round_quantities(resources.get("requests"))
+    round_requirements(container.get("resources", {}))
 
 
 def validate_containers(pod: PodContext, path: str, errors: FieldErrors) -> None:
@@ -210,7 +208,7 @@ def _validate_ephemeral_containers(
         target = container.get("targetContainerName")
         if target and target not in targets:
             errors.not_found(f"{field_path}.targetContainerName", target)
-        forbidden = [name for name in _FORBIDDEN_FOR_EPHEMERAL if name in container]
+        forbidden: list[str] = [name for name in _FORBIDDEN_FOR_EPHEMERAL if name in container]
         forbidden += ["resources"] * bool(container.get("resources"))
         forbidden += [
             f"volumeMounts[{mount_index}].{name}"

@@ -8,7 +8,7 @@ import msgspec
 
 from decube.kit.document_limits import TooLarge
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.schema.decoder import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.model.schema.values import WrongType
 
@@ -25,7 +25,7 @@ def decode_object(
     kind: ResourceKind,
     sent: Object,
     stored: Object | None = None,
-    decode_custom: Callable[[Object, Unknown], Object] | None = None,
+    decode_custom: Callable[[Object, UnknownFields], Object] | None = None,
 ) -> tuple[Object, list[str]]:
     """Return an object in canonical form, and a message per unknown field. Raises `StatusError`.
 
@@ -38,12 +38,12 @@ def decode_object(
             f"the API version in the data ({given[0]}) and kind ({given[1]}) do not match the "
             f"expected API version ({kind.api_version}) and kind ({kind.kind})"
         )
-    unknown = Unknown()
+    unknown = UnknownFields()
     same = {} if stored is None or kind.custom is not None else _unchanged_fields(sent, stored)
     changed = {name: value for name, value in sent.items() if name not in same} if same else sent
     try:
         if decode_custom is None:
-            decoded = read(changed, type_of(kind.api_version, kind.kind), unknown)
+            decoded = normalize(changed, type_of(kind.api_version, kind.kind), unknown)
         else:
             decoded = decode_custom(sent, unknown)
     except TooLarge as error:

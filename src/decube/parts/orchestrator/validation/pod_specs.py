@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.validation import formats
@@ -14,6 +14,7 @@ from decube.parts.orchestrator.validation.containers import (
 from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.resources import (
     round_quantities,
+    round_requirements,
     validate_pod_resource_name,
     validate_resource_requirements,
 )
@@ -32,6 +33,10 @@ if TYPE_CHECKING:
 
 _RESTART_POLICIES: Final = ("Always", "OnFailure", "Never")
 _PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
+CONTAINER_LISTS: Final[tuple[Literal["containers", "initContainers"], ...]] = (
+    "containers",
+    "initContainers",
+)
 _OPERATING_SYSTEMS: Final = frozenset({"linux", "windows"})
 _DEADLINE_MAX_S: Final = 2**31 - 1
 _DNS_POLICIES: Final = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
@@ -64,8 +69,7 @@ def default_pod_spec(spec: PodSpec) -> None:
     for container in all_containers(spec):
         default_container(container)
     round_quantities(spec.get("overhead"))
-    for name in ("limits", "requests"):
-        round_quantities(spec.get("resources", {}).get(name))
+    round_requirements(spec.get("resources", {}))
 
 
 def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErrors) -> None:

@@ -14,18 +14,22 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.resource_lists import qos_class
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.decoding import decode_object, strict_decoding_error
 from decube.parts.orchestrator.validation.metadata import raise_if_invalid
-from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_spec
-from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
+from decube.parts.orchestrator.validation.pod_specs import (
+    CONTAINER_LISTS,
+    default_pod_spec,
+    validate_pod_spec,
+)
+from decube.parts.orchestrator.validation.scheduling import POD_AFFINITIES, PREFERRED, REQUIRED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from decube.parts.orchestrator.model.metadata import Object
 
 _DEFAULT_TOLERATION_S: Final = 300
 _IMMUTABLE_SPEC: Final = (
@@ -51,7 +55,7 @@ def complete_static_pod(pod: Pod) -> None:
     default_pod(pod)
     prepare_pod_for_create(pod)
     validate_pod_create(pod, errors)
-    raise_if_invalid(PODS, pod, formats.subdomain, errors)
+    raise_if_invalid(PODS, cast(Object, pod), formats.subdomain, errors)
 
 
 def default_pod(pod: Pod) -> None:
@@ -90,7 +94,7 @@ def validate_pod(pod: Pod, errors: FieldErrors) -> None:
     grace_s = spec["terminationGracePeriodSeconds"]
     if grace_s < 0:
         errors.invalid("spec.terminationGracePeriodSeconds", grace_s, NOT_NEGATIVE)
-    for field in ("containers", "initContainers"):
+    for field in CONTAINER_LISTS:
         for index, container in enumerate(spec.get(field) or ()):
             image = container.get("image", "")
             if image != image.strip():
@@ -163,8 +167,8 @@ def _apply_label_keys(pod: Pod) -> None:
     """Merge `matchLabelKeys` and `mismatchLabelKeys` into the selectors, with the pod's values."""
     labels, spec = pod["metadata"].get("labels", {}), pod["spec"]
     terms: list[Mapping[str, Any]] = list(spec.get("topologySpreadConstraints", ()))
-    for name in ("podAffinity", "podAntiAffinity"):
-        pod_affinity = spec.get("affinity", {}).get(name, {})
+    for affinity_field in POD_AFFINITIES:
+        pod_affinity = spec.get("affinity", {}).get(affinity_field, {})
         terms += pod_affinity.get(REQUIRED, ())
         terms += (term["podAffinityTerm"] for term in pod_affinity.get(PREFERRED, ()))
     for term in terms:
@@ -180,7 +184,7 @@ def _apply_label_keys(pod: Pod) -> None:
 def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrors) -> None:
     """Validate that an update changes only a pod's mutable fields, like `ValidatePodUpdate`."""
     new, old = pod["spec"], old_pod["spec"]
-    for field in ("containers", "initContainers"):
+    for field in CONTAINER_LISTS:
         if len(new.get(field) or ()) != len(old.get(field) or ()):
             errors.forbidden(f"spec.{field}", "pod updates may not add or remove containers")
             return
@@ -205,7 +209,7 @@ def _immutable_fields(spec: PodSpec, *, is_gated: bool) -> Object:
         fields.pop("nodeSelector", None)
         affinity = fields.pop("affinity", {})
         fields["affinity"] = {key: affinity[key] for key in affinity if key != "nodeAffinity"}
-    for field in ("containers", "initContainers"):
+    for field in CONTAINER_LISTS:
         if field in fields:
             fields[field] = [{**container, "image": ""} for container in fields[field]]
     return fields
@@ -223,7 +227,7 @@ def _validate_deadline_update(new: PodSpec, old: PodSpec, errors: FieldErrors) -
 
 
 def _validate_only_added_tolerations(new: PodSpec, old: PodSpec, errors: FieldErrors) -> None:
-    def without_seconds(spec: Object) -> set[frozenset[tuple[str, object]]]:
+    def without_seconds(spec: PodSpec) -> set[frozenset[tuple[str, object]]]:
         return {
             frozenset(field for field in toleration.items() if field[0] != "tolerationSeconds")
             for toleration in spec.get("tolerations", ())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from decube.parts.orchestrator.validation.values import (
     validate_non_negative,
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 PROBES: Final = ("livenessProbe", "readinessProbe", "startupProbe")
-_HOOKS: Final = ("postStart", "preStop")
+_HOOKS: Final[tuple[Literal["postStart", "preStop"], ...]] = ("postStart", "preStop")
 _NUMERIC_FIELDS: Final = (
     "initialDelaySeconds",
     "timeoutSeconds",

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.validation import formats
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.model.api import ResourceRequirements
+    from decube.parts.orchestrator.model.api import ResourceRequirements, VolumeResourceRequirements
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _NANO_PER_MILLI: Final = 10**6
@@ -48,6 +48,12 @@ def round_quantities(quantities: dict[str, str] | None) -> None:
             quantities[name] = str(
                 Quantity(-(-quantity.nano // _NANO_PER_MILLI) * _NANO_PER_MILLI, quantity.family)
             )
+
+
+def round_requirements(resources: ResourceRequirements | VolumeResourceRequirements) -> None:
+    """Round all requests and limits up to thousandths."""
+    round_quantities(resources.get("limits"))
+    round_quantities(resources.get("requests"))
 
 
 def is_native_resource(name: str) -> bool:

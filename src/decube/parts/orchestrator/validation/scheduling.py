@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import (
@@ -28,6 +28,10 @@ if TYPE_CHECKING:
 
 REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED: Final = "preferredDuringSchedulingIgnoredDuringExecution"
+POD_AFFINITIES: Final[tuple[Literal["podAffinity", "podAntiAffinity"], ...]] = (
+    "podAffinity",
+    "podAntiAffinity",
+)
 _WEIGHT_MAX: Final = 100
 _UNSATISFIABLE_ACTIONS: Final = frozenset({"DoNotSchedule", "ScheduleAnyway"})
 _NODE_INCLUSION_POLICIES: Final = frozenset({"Honor", "Ignore"})
@@ -48,7 +52,7 @@ def validate_affinity(affinity: Affinity, path: str, errors: FieldErrors) -> Non
             _validate_node_selector_term(
                 preferred["preference"], f"{term_path}.preference", errors, allow_any_value=True
             )
-    for name in ("podAffinity", "podAntiAffinity"):
+    for name in POD_AFFINITIES:
         pod_affinity, affinity_path = affinity.get(name, {}), f"{path}.{name}"
         for index, term in enumerate(pod_affinity.get(REQUIRED, ())):
             _validate_pod_affinity_term(term, f"{affinity_path}.{REQUIRED}[{index}]", errors)
@@ -104,8 +108,8 @@ def _validate_node_field_requirement(
 
 
 def _validate_pod_affinity_term(term: PodAffinityTerm, path: str, errors: FieldErrors) -> None:
-    for name in ("labelSelector", "namespaceSelector"):
-        validate_label_selector(term.get(name), f"{path}.{name}", errors)
+    validate_label_selector(term.get("labelSelector"), f"{path}.labelSelector", errors)
+    validate_label_selector(term.get("namespaceSelector"), f"{path}.namespaceSelector", errors)
     for namespace in term.get("namespaces", ()):
         validate_format(namespace, formats.dns_label, f"{path}.namespace", errors)
     for name in ("matchLabelKeys", "mismatchLabelKeys"):

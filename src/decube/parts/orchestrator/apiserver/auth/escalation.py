@@ -7,7 +7,7 @@ role is read from the store instead of the cache, because charts create both in 
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
@@ -17,8 +17,9 @@ from decube.access.authorization.types import GROUP
 from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.field_errors import shown
+from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, kind_of
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
 
 if TYPE_CHECKING:
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
     from decube.access.users import User
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -66,7 +66,7 @@ class EscalationCheck:
             cluster_roles = (
                 await self._listers.all(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
             )
-            granted = _parse_rules(aggregated_rules(role, cluster_roles))
+            granted = _parse_rules(aggregated_rules(role, cast(list[Object], cluster_roles)))
         elif held.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
             return
         else:
@@ -103,14 +103,17 @@ def _reject_missing_permissions(
     verbs: defaultdict[str, dict[str, None]] = defaultdict(dict)
     for action in missing:
         permission = action.permission
-        scope = f"APIGroups:{shown([permission.group])}, Resources:{shown([permission.resource])}"
+        groups, resources = format_value([permission.group]), format_value([permission.resource])
+        scope = f"APIGroups:{groups}, Resources:{resources}"
         if action.path:
-            scope = f"NonResourceURLs:{shown([action.path])}"
+            scope = f"NonResourceURLs:{format_value([action.path])}"
         elif action.name:
-            scope += f", ResourceNames:{shown([action.name])}"
+            scope += f", ResourceNames:{format_value([action.name])}"
         verbs[scope][permission.verb] = None
     if verbs:
-        lines = sorted(f"{{{scope}, Verbs:{_listed(names)}}}" for scope, names in verbs.items())
+        lines = sorted(
+            f"{{{scope}, Verbs:{_listed(scope_verbs)}}}" for scope, scope_verbs in verbs.items()
+        )
         heading = (
             f'user "{user.name}" (groups={_listed(user.groups)}) is attempting to grant RBAC '
             "permissions not currently held:"
@@ -119,4 +122,4 @@ def _reject_missing_permissions(
 
 
 def _listed(names: Iterable[str]) -> str:
-    return f"[{' '.join(map(shown, names))}]"
+    return f"[{' '.join(map(format_value, names))}]"

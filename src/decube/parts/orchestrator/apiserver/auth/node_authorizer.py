@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.parts.orchestrator.apiserver.http.request_info import Target
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.api import PersistentVolume, Pod
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 
 _READ_VERBS: Final = ("get", "list", "watch")
@@ -170,7 +170,7 @@ class NodeAuthorizer:
             claim = msgspec.json.decode(entry.row.value)
             key = PERSISTENT_VOLUMES.key("", claim["spec"].get("volumeName", ""))
             volume_entry = self._watch_caches.of(PERSISTENT_VOLUMES).cache.get(key)
-            volume = (
+            volume: PersistentVolume = (
                 {"spec": {}}
                 if volume_entry is None
                 else msgspec.json.decode(volume_entry.row.value)

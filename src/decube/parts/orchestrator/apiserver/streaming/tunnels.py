@@ -31,7 +31,7 @@ class _Status(msgspec.Struct):
     message: str
 
 
-class PodTunnels:
+class AgentTunnels:
     """Opens TCP connections to the ports of pods."""
 
     def __init__(self, links: AgentLinks) -> None:

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.metadata import Object
 
-    Cell = Callable[[Object, datetime], Any]
+    Cell = Callable[[Any, datetime], Any]
+    """Renders one cell from an object of the column's kind, and the current time."""
 
 NONE: Final = "<none>"
 _SINGLE_VALUE_SET: Final = re.compile(r"([^ ,]+) in \(([^,)]*)\)")

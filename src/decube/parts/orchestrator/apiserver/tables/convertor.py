@@ -19,7 +19,7 @@ from decube.parts.orchestrator.apiserver.tables.workloads import (
     AUTOSCALER_COLUMNS,
     WORKLOAD_COLUMNS,
 )
-from decube.parts.orchestrator.model.field_errors import shown
+from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.registry.custom.json_path import find_values
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.storage.versions import EVENTS_GROUP, event_to_core
@@ -134,7 +134,7 @@ def _json_path_cell(column: PrinterColumn) -> Cell:
 def _cell_value(value: Any, column_type: str, now: datetime) -> Any:  # noqa: ANN401 - any JSON
     """Convert a value to its column's type, or return None if it has another type."""
     if column_type == "string":
-        return value if isinstance(value, str) else shown(value)
+        return value if isinstance(value, str) else format_value(value)
     if column_type == "date":
         try:
             return age_of(value, now) if isinstance(value, str) else None

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
         APIService,
         CertificateSigningRequest,
-        ResourceClaim,
+        ResourceV1ResourceClaim,
     )
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -84,7 +84,7 @@ def _parent(address: Object, _: datetime) -> str:
     return "/".join(part for part in parts if part) or NONE
 
 
-def _claim_state(claim: ResourceClaim, _: datetime) -> str:
+def _claim_state(claim: ResourceV1ResourceClaim, _: datetime) -> str:
     status, is_deleted = claim.get("status", {}), claim["metadata"].get("deletionTimestamp")
     if not status.get("allocation"):
         return "deleted" if is_deleted else "pending"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.apiserver.tables.columns import (
     AGE,
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
         EndpointSlice,
         Ingress,
         PersistentVolume,
-        PersistentVolumeClaim,
         Service,
+        ServicePort,
     )
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -53,11 +53,11 @@ def _external_ip(service: Service, _: datetime) -> str:
 
 
 def _ports(service: Service, _: datetime) -> str:
-    def shown(port: dict[str, Any]) -> str:
+    def format_port(port: ServicePort) -> str:
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
         return f"{port['port']}{node_port}/{port.get('protocol', 'TCP')}"
 
-    return ",".join(map(shown, service["spec"].get("ports") or ())) or NONE
+    return ",".join(map(format_port, service["spec"].get("ports") or ())) or NONE
 
 
 def _service_selector(service: Service, _: datetime) -> str:
@@ -94,7 +94,7 @@ def _hosts(ingress: Ingress, _: datetime) -> str:
     return join_truncated(hosts) if hosts else "*"
 
 
-def _access_modes(obj: PersistentVolume | PersistentVolumeClaim, _: datetime) -> str:
+def _access_modes(obj: Object, _: datetime) -> str:
     modes = obj.get("status", {}).get("accessModes") or obj["spec"].get("accessModes") or ()
     if obj["kind"] == "PersistentVolumeClaim" and not obj["spec"].get("volumeName"):
         return ""

@@ -1,1 +1,1 @@
-"""The published types of Kubernetes' API, and how their values are read."""
+"""The generated schema of the built-in kinds, and the decoders that use it."""

@@ -1,7 +1,7 @@
-"""Reads the JSON of an object as Kubernetes does, and returns what Kubernetes would answer.
+"""Normalizes a JSON object as a round trip through Kubernetes' Go structs would.
 
-Go reads an object into a struct and writes that: empty fields are omitted or always there, and
-quantities and times have one form. Unknown fields are reported and left out.
+Empty fields are omitted or always present according to `omitempty`, quantities and timestamps get
+their canonical form, and unknown fields are dropped and reported.
 """
 
 from __future__ import annotations
@@ -11,68 +11,73 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.model.schema.types import fields_of
-from decube.parts.orchestrator.model.schema.values import EMPTY, PLAIN, WrongType, refuse
+from decube.parts.orchestrator.model.schema.values import (
+    SCALAR_READERS,
+    ZERO_VALUES,
+    WrongType,
+    raise_wrong_type,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    Reader = Callable[[Any, "Unknown"], Any]
+    Reader = Callable[[Any, "UnknownFields"], Any]
 
 _UNKNOWN_MAX: Final = 100
 _SCHEMA: Final = "apiextensions/v1.JSONSchemaProps"
 
 
-class Unknown(list[list[str]]):
-    """The fields that a type does not have, each as its path from the end to the start.
+class UnknownFields(list[list[str]]):
+    """The unknown fields found while decoding, each as its path segments in reverse order.
 
     As in Kubernetes, only the first 100 are kept.
     """
 
     def append(self, parts: list[str]) -> None:
-        """Add a field."""
+        """Add an unknown field, unless the limit is reached."""
         if len(self) < _UNKNOWN_MAX:
             super().append(parts)
 
     @property
     def paths(self) -> list[str]:
-        """The paths as they are shown."""
+        """The dotted paths of the unknown fields, for messages."""
         return [
             abridged(".".join(map(abridged, reversed(parts))).replace(".[", "[")) for parts in self
         ]
 
-    def add_parent(self, after: int, name: str) -> None:
-        """Extend the paths that were added after the first ones."""
-        for parts in self[after:]:
+    def add_parent(self, start: int, name: str) -> None:
+        """Prefix the paths from index `start` on with the name of their parent."""
+        for parts in self[start:]:
             parts.append(name)
 
 
-def read(value: Any, struct: str, unknown: Unknown) -> dict[str, Any]:  # noqa: ANN401 - any JSON
-    """Return an object of this type. Raises `WrongType`."""
-    found: dict[str, Any] = reader_of(struct)(value, unknown)
-    return found
+def normalize(value: Any, struct: str, unknown: UnknownFields) -> dict[str, Any]:  # noqa: ANN401 - any JSON
+    """Return the normalized form of a JSON value as the named struct. Raises `WrongType`."""
+    result: dict[str, Any] = reader_of(struct)(value, unknown)
+    return result
 
 
 @cache
-def reader_of(kind: str) -> Reader:
-    """Return the function that reads values of a type."""
-    kind = kind.removeprefix("message ")
-    if kind.startswith("[]"):
-        return _list_reader(kind[2:])
-    if kind.startswith("map "):
-        return _map_reader(kind[4:])
-    if plain := PLAIN.get(kind):
+def reader_of(type_name: str) -> Reader:
+    """Return the function that normalizes values of the named type."""
+    type_name = type_name.removeprefix("message ")
+    if type_name.startswith("[]"):
+        return _list_reader(type_name[2:])
+    if type_name.startswith("map "):
+        return _map_reader(type_name[4:])
+    if plain := SCALAR_READERS.get(type_name):
         return lambda value, _: plain(value)
-    return _EITHER.get(kind) or _Struct(kind).read
+    return _UNION_READERS.get(type_name) or _StructReader(type_name).read
 
 
-class _Struct:
-    """Reads the objects of a struct. The first use prepares it: a type can contain itself."""
+class _StructReader:
+    """Normalizes one struct. It is prepared on first use, because a struct can contain itself."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._readers: dict[str, tuple[Reader, bool]] = {}
-        # Fields that are never omitted, with what makes their empty value.
-        self._always: dict[str, Callable[[Unknown], Any]] = {}
+        # The fields without `omitempty`, each with the factory of its zero value.
+        self._zero_values: dict[str, Callable[[UnknownFields], Any]] = {}
 
     def _prepare(self) -> None:
         readers, always = {}, {}
@@ -82,74 +87,74 @@ class _Struct:
             keeps_empty = field.is_pointer or not (field.is_omitted or is_collection)
             readers[name] = (reader_of(field.type), keeps_empty)
             if not field.is_omitted:
-                always[name] = _empty(field.type, is_pointer=field.is_pointer)
-        # Another thread must find them complete.
-        self._always = always
+                always[name] = _zero_value_factory(field.type, is_pointer=field.is_pointer)
+        # Assigned last, so that another thread never sees them half filled.
+        self._zero_values = always
         self._readers = readers
 
-    def read(self, value: Any, unknown: Unknown) -> dict[str, Any]:  # noqa: ANN401 - any JSON
+    def read(self, value: Any, unknown: UnknownFields) -> dict[str, Any]:  # noqa: ANN401 - any JSON
         if type(value) is not dict:
-            refuse(value, self._name.rpartition(".")[2])
+            raise_wrong_type(value, self._name.rpartition(".")[2])
         if not self._readers:
             self._prepare()
-        found, readers = {}, self._readers
+        result, readers = {}, self._readers
         for name, item in value.items():
             if name not in readers:
                 unknown.append([name])
             elif item is not None:
                 reader, keeps_empty = readers[name]
-                known = len(unknown)
+                unknown_count = len(unknown)
                 try:
                     read_item = reader(item, unknown)
                 except WrongType as error:
                     error.path.insert(0, name)
                     error.struct = error.struct or self._name.rpartition(".")[2]
                     raise
-                if len(unknown) > known:
-                    unknown.add_parent(known, name)
+                if len(unknown) > unknown_count:
+                    unknown.add_parent(unknown_count, name)
                 if read_item or keeps_empty:
-                    found[name] = read_item
-        self._add_missing(found, unknown)
-        return found
+                    result[name] = read_item
+        self._add_missing(result, unknown)
+        return result
 
-    def _add_missing(self, found: dict[str, Any], unknown: Unknown) -> None:
-        for name, make in self._always.items():
-            if name not in found:
-                found[name] = make(unknown)
+    def _add_missing(self, result: dict[str, Any], unknown: UnknownFields) -> None:
+        for name, zero_value in self._zero_values.items():
+            if name not in result:
+                result[name] = zero_value(unknown)
 
 
-def _empty(kind: str, *, is_pointer: bool) -> Callable[[Unknown], Any]:
-    """Return the function that makes the value of a field without one."""
-    is_struct = "/" in kind and not kind.startswith(("[]", "map ", "message "))
+def _zero_value_factory(type_name: str, *, is_pointer: bool) -> Callable[[UnknownFields], Any]:
+    """Return a function that creates the zero value of a field."""
+    is_struct = "/" in type_name and not type_name.startswith(("[]", "map ", "message "))
     if is_struct and not is_pointer:
-        return lambda unknown: reader_of(kind)({}, unknown)
-    value = None if is_pointer else EMPTY.get(kind)
+        return lambda unknown: reader_of(type_name)({}, unknown)
+    value = None if is_pointer else ZERO_VALUES.get(type_name)
     return lambda _: value
 
 
-def _list_reader(kind: str) -> Reader:
-    read_item = reader_of(kind)
+def _list_reader(type_name: str) -> Reader:
+    read_item = reader_of(type_name)
 
-    def read_list(value: Any, unknown: Unknown) -> list[Any]:  # noqa: ANN401 - any JSON
+    def read_list(value: Any, unknown: UnknownFields) -> list[Any]:  # noqa: ANN401 - any JSON
         if type(value) is not list:
-            refuse(value, f"[]{kind}")
-        found = []
-        for place, item in enumerate(value):
-            known = len(unknown)
-            found.append(read_item({} if item is None else item, unknown))
-            if len(unknown) > known:
-                unknown.add_parent(known, f"[{place}]")
-        return found
+            raise_wrong_type(value, f"[]{type_name}")
+        result = []
+        for index, item in enumerate(value):
+            unknown_count = len(unknown)
+            result.append(read_item({} if item is None else item, unknown))
+            if len(unknown) > unknown_count:
+                unknown.add_parent(unknown_count, f"[{index}]")
+        return result
 
     return read_list
 
 
-def _map_reader(kind: str) -> Reader:
-    read_item, empty = reader_of(kind), _empty(kind, is_pointer=False)
+def _map_reader(type_name: str) -> Reader:
+    read_item, empty = reader_of(type_name), _zero_value_factory(type_name, is_pointer=False)
 
-    def read_map(value: Any, unknown: Unknown) -> dict[str, Any]:  # noqa: ANN401 - any JSON
+    def read_map(value: Any, unknown: UnknownFields) -> dict[str, Any]:  # noqa: ANN401 - any JSON
         if type(value) is not dict:
-            refuse(value, f"map[string]{kind}")
+            raise_wrong_type(value, f"map[string]{type_name}")
         return {
             name: empty(unknown) if item is None else read_item(item, unknown)
             for name, item in value.items()
@@ -158,11 +163,11 @@ def _map_reader(kind: str) -> Reader:
     return read_map
 
 
-def _schema(value: Any, unknown: Unknown) -> Any:  # noqa: ANN401 - any JSON
+def _schema(value: Any, unknown: UnknownFields) -> Any:  # noqa: ANN401 - any JSON
     return reader_of(_SCHEMA)(value, unknown)
 
 
-_EITHER: Final[dict[str, Reader]] = {
+_UNION_READERS: Final[dict[str, Reader]] = {
     "schema-or-bool": lambda value, unknown: (
         value if type(value) is bool else _schema(value, unknown)
     ),

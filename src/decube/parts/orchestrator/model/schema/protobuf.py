@@ -1,4 +1,4 @@
-r"""Decodes objects that clients send as protobuf, to the same values as from JSON.
+r"""Decodes Kubernetes' protobuf encoding to the same values as its JSON encoding.
 
 kubectl and client-go send new objects in this form: the bytes `k8s\\0`, then a message with the
 `apiVersion` and `kind` of the object and its own message.
@@ -26,63 +26,63 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
 
 
-class Malformed(ValueError):
-    """The bytes do not contain an object."""
+class MalformedProtobuf(ValueError):
+    """The bytes are not a valid protobuf encoding of an object."""
 
 
 def decode(content: bytes) -> dict[str, Any]:
-    """Return an object. Raises `ValueError`, and `KeyError` for an unknown kind."""
+    """Decode an object. Raises `ValueError`, and `KeyError` for an unknown kind."""
     if not content.startswith(MAGIC):
-        raise Malformed("the body does not start with the bytes of protobuf")
+        raise MalformedProtobuf("the body does not start with the bytes of protobuf")
     envelope = dict(_fields(content[len(MAGIC) :]))
     names = dict(_fields(envelope.get(1, b"")))
-    api_version, kind = (_text(names.get(number, b"")) for number in (1, 2))
+    api_version, kind = (_string(names.get(number, b"")) for number in (1, 2))
     # Clients send the options of a deletion with the version of the deleted kind.
     type_version = "v1" if kind == "DeleteOptions" else api_version
     try:
-        found = _message(type_of(type_version, kind))(envelope.get(2, b""))
+        result = _message(type_of(type_version, kind))(envelope.get(2, b""))
     except RecursionError as error:
         raise TooDeep from error
-    check_limits(msgspec.json.encode(found))
-    return {"apiVersion": api_version, "kind": kind, **found}
+    check_limits(msgspec.json.encode(result))
+    return {"apiVersion": api_version, "kind": kind, **result}
 
 
 def _fields(content: bytes) -> Iterator[tuple[int, Any]]:
     """Yield the numbers and raw values of a message's fields."""
-    place, size = 0, len(content)
-    while place < size:
-        tag, place = _varint(content, place)
+    offset, size = 0, len(content)
+    while offset < size:
+        tag, offset = _varint(content, offset)
         number, wire = tag >> 3, tag & 7
         if wire == _VARINT:
-            value, place = _varint(content, place)
+            value, offset = _varint(content, offset)
             yield number, value
             continue
         if wire == _BYTES:
-            length, place = _varint(content, place)
+            length, offset = _varint(content, offset)
         elif wire in (_FIXED64, _FIXED32):
             length = 8 if wire == _FIXED64 else 4
         else:
-            raise Malformed(f"a field has the unknown wire type {wire}")
-        if place + length > size:
-            raise Malformed("the message is incomplete")
-        yield number, content[place : place + length]
-        place += length
+            raise MalformedProtobuf(f"a field has the unknown wire type {wire}")
+        if offset + length > size:
+            raise MalformedProtobuf("the message is incomplete")
+        yield number, content[offset : offset + length]
+        offset += length
 
 
-def _varint(content: bytes, place: int) -> tuple[int, int]:
+def _varint(content: bytes, offset: int) -> tuple[int, int]:
     value = shift = 0
     try:
         while True:
-            byte = content[place]
-            place += 1
+            byte = content[offset]
+            offset += 1
             value |= (byte & 0x7F) << shift
             if byte < 0x80:  # noqa: PLR2004 - the highest bit says that more follow
-                return value, place
+                return value, offset
             shift += 7
             if shift > 63:  # noqa: PLR2004 - the bits of a number
-                raise Malformed("a number has more than 64 bits")
+                raise MalformedProtobuf("a number has more than 64 bits")
     except IndexError:
-        raise Malformed("the message is incomplete") from None
+        raise MalformedProtobuf("the message is incomplete") from None
 
 
 @cache
@@ -91,65 +91,65 @@ def _message(name: str) -> Callable[[bytes], dict[str, Any]]:
     by_number = {field.number: (key, field) for key, field in own_fields(name).items()}
 
     def decode_message(content: bytes) -> dict[str, Any]:
-        found: dict[str, Any] = {}
+        result: dict[str, Any] = {}
         for number, raw in _fields(content):
             key, field = by_number.get(number, ("", None))
             if field is None:
-                continue  # of a newer release
-            kind = field.type
+                continue  # a field from a newer release
+            type_name = field.type
             if key.startswith("<"):
-                found |= _message(kind)(raw)
-            elif kind.startswith("[]"):
-                items = found.setdefault(key, [])
-                items += _items(kind[2:], raw)
-            elif kind.startswith("map "):
+                result |= _message(type_name)(raw)
+            elif type_name.startswith("[]"):
+                items = result.setdefault(key, [])
+                items += _items(type_name[2:], raw)
+            elif type_name.startswith("map "):
                 entry = dict(_fields(raw))
                 value = entry.get(2)
-                item = None if value is None else _value(kind[4:], value)
-                found.setdefault(key, {})[_text(entry.get(1, b""))] = item
+                item = None if value is None else _value(type_name[4:], value)
+                result.setdefault(key, {})[_string(entry.get(1, b""))] = item
             else:
-                found[key] = _value(kind, raw)
-        return found
+                result[key] = _value(type_name, raw)
+        return result
 
     return decode_message
 
 
-def _items(kind: str, raw: Any) -> list[Any]:  # noqa: ANN401 - a number or bytes
-    """Return one item of a list, or all that are packed."""
-    if kind in _NUMBERS and isinstance(raw, bytes):
-        place, found = 0, []
-        while place < len(raw):
-            value, place = _varint(raw, place)
-            found.append(_value(kind, value))
-        return found
-    return [_value(kind, raw)]
+def _items(type_name: str, raw: Any) -> list[Any]:  # noqa: ANN401 - a number or bytes
+    """Decode one element of a repeated field, or all elements of a packed one."""
+    if type_name in _NUMBERS and isinstance(raw, bytes):
+        offset, result = 0, []
+        while offset < len(raw):
+            value, offset = _varint(raw, offset)
+            result.append(_value(type_name, value))
+        return result
+    return [_value(type_name, raw)]
 
 
-def _value(kind: str, raw: Any) -> Any:  # noqa: ANN401 - any value
-    if kind.startswith("message "):
-        return [_value(kind.removeprefix("message []"), item) for _, item in _fields(raw)]
-    decoder = _PLAIN.get(kind)
+def _value(type_name: str, raw: Any) -> Any:  # noqa: ANN401 - any value
+    if type_name.startswith("message "):
+        return [_value(type_name.removeprefix("message []"), item) for _, item in _fields(raw)]
+    decoder = _SCALAR_DECODERS.get(type_name)
     if decoder is None:
-        return _message(kind)(_checked(raw))
-    return decoder(raw if kind in _NUMBERS else _checked(raw))
+        return _message(type_name)(_expect_bytes(raw))
+    return decoder(raw if type_name in _NUMBERS else _expect_bytes(raw))
 
 
-def _checked(raw: Any) -> bytes:  # noqa: ANN401 - a number or bytes
+def _expect_bytes(raw: Any) -> bytes:  # noqa: ANN401 - a number or bytes
     if not isinstance(raw, bytes):
-        raise Malformed("a field has another type")
+        raise MalformedProtobuf("a field has another type")
     return raw
 
 
-def _text(raw: bytes) -> str:
+def _string(raw: bytes) -> str:
     try:
-        return _checked(raw).decode()
+        return _expect_bytes(raw).decode()
     except UnicodeDecodeError as error:
-        raise Malformed("a text is not UTF-8") from error
+        raise MalformedProtobuf("a text is not UTF-8") from error
 
 
 def _integer(raw: Any) -> int:  # noqa: ANN401 - a number or bytes
     if not isinstance(raw, int):
-        raise Malformed("a field has another type")
+        raise MalformedProtobuf("a field has another type")
     return raw - (1 << 64) if raw >> 63 else raw
 
 
@@ -159,15 +159,15 @@ def _time(raw: bytes) -> str | None:
     if not seconds and not nanoseconds:
         return None
     try:
-        moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
+        timestamp = _EPOCH + timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
     except OverflowError as error:
-        raise Malformed("a time is out of range") from error
-    return f"{moment.replace(tzinfo=None).isoformat(timespec='microseconds')}Z"
+        raise MalformedProtobuf("a time is out of range") from error
+    return f"{timestamp.replace(tzinfo=None).isoformat(timespec='microseconds')}Z"
 
 
-def _int_or_text(raw: bytes) -> int | str:
+def _int_or_string(raw: bytes) -> int | str:
     parts = dict(_fields(raw))
-    return _text(parts.get(3, b"")) if parts.get(1) else _integer(parts.get(2, 0))
+    return _string(parts.get(3, b"")) if parts.get(1) else _integer(parts.get(2, 0))
 
 
 def _json(raw: bytes) -> Any:  # noqa: ANN401 - any JSON
@@ -175,7 +175,7 @@ def _json(raw: bytes) -> Any:  # noqa: ANN401 - any JSON
     try:
         return decode_json(content)[0] if content else None
     except ValueError as error:
-        raise Malformed(f"a field is not JSON: {error}") from error
+        raise MalformedProtobuf(f"a field is not JSON: {error}") from error
 
 
 def _duration(raw: bytes) -> str:
@@ -202,20 +202,20 @@ def _schema_or_list(item: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
 
 
 _NUMBERS: Final = frozenset({"int32", "int64", "bool"})
-_PLAIN: Final[dict[str, Callable[[Any], Any]]] = {
-    "string": _text,
+_SCALAR_DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
+    "string": _string,
     "int32": _integer,
     "int64": _integer,
     "bool": lambda raw: bool(_integer(raw)),
     "float64": lambda raw: struct.unpack("<d", raw)[0],
     "bytes": lambda raw: base64.b64encode(raw).decode(),
-    "quantity": lambda raw: _text(dict(_fields(raw)).get(1, b"0")),
-    "int-or-string": _int_or_text,
+    "quantity": lambda raw: _string(dict(_fields(raw)).get(1, b"0")),
+    "int-or-string": _int_or_string,
     "time": _time,
     "micro-time": _time,
     "duration": _duration,
     "raw": _json,
     "schema-or-bool": _schema_or_bool,
     "schema-or-array": _schema_or_list(_schema),
-    "schema-or-strings": _schema_or_list(_text),
+    "schema-or-strings": _schema_or_list(_string),
 }

@@ -1,8 +1,8 @@
-"""Types that check stored objects against the schema, at the speed of msgspec's decoder.
+"""msgspec types that check stored objects against the schema, at the speed of its decoder.
 
-They accept everything that the API stores, and fields of other releases. They reject wrong types,
-malformed quantities and times, and the absence of fields that the API always writes and that
-other objects' controllers or requests rely on.
+They accept everything that the API stores, and unknown fields from other releases. They reject
+wrong types, malformed quantities and timestamps, and missing fields that the API always writes and
+that controllers or admission rely on.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class _AdmissionSelector(msgspec.Struct, rename="camel"):
 
 @cache
 def stored_type(struct: str, list_key: str = "") -> type[msgspec.Struct]:
-    """Return the type of a struct, or of the items of a list that `list_key` identifies."""
+    """Return the msgspec type of a struct. A list item must have its merge key, `list_key`."""
     fields: list[Any] = []
     for name, field in fields_of(struct).items():
         value_type = _value_type(field.type, field.patch_merge_key)

@@ -24,7 +24,7 @@ _FILE: Final = "types.json"
 
 
 class Field(msgspec.Struct, frozen=True, array_like=True):
-    """One field of a struct, see above."""
+    """One field of a struct. The module docstring explains the attributes."""
 
     number: int
     type: str
@@ -35,28 +35,28 @@ class Field(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def is_omitted(self) -> bool:
-        """Whether objects do not contain this field while it is empty."""
+        """Whether the field has `omitempty`."""
         return "o" in self.flags
 
     @property
     def is_pointer(self) -> bool:
-        """Whether an empty value says something else than no value."""
+        """Whether the field is a Go pointer, so that its zero value differs from unset."""
         return "p" in self.flags
 
 
-class _Table(msgspec.Struct, frozen=True):
+class _TypeTable(msgspec.Struct, frozen=True):
     kinds: dict[str, str]
     atomic: frozenset[str]
     types: dict[str, msgspec.Raw]
 
 
 @cache
-def _table() -> _Table:
+def _table() -> _TypeTable:
     content = files(__package__).joinpath(_FILE).read_bytes()
-    table = msgspec.json.decode(content, type=_Table)
+    table = msgspec.json.decode(content, type=_TypeTable)
     # Copies, so that the whole file does not stay in memory.
     types = {name: raw.copy() for name, raw in table.types.items()}
-    return _Table(table.kinds, table.atomic, types)
+    return _TypeTable(table.kinds, table.atomic, types)
 
 
 def type_of(api_version: str, kind: str) -> str:
@@ -65,20 +65,20 @@ def type_of(api_version: str, kind: str) -> str:
 
 
 def is_atomic(struct: str) -> bool:
-    """Return whether the fields of a struct have one manager together, such as a selector's."""
+    """Return whether server-side apply treats a struct as a unit (`structType=atomic`)."""
     return struct in _table().atomic
 
 
 @cache
 def own_fields(struct: str) -> dict[str, Field]:
-    """Return the fields of a struct as the table has them. Raises `KeyError`."""
+    """Return a struct's direct fields, with inlined structs unexpanded. Raises `KeyError`."""
     return msgspec.json.decode(_table().types[struct], type=dict[str, Field])
 
 
 @cache
 def fields_of(struct: str) -> dict[str, Field]:
-    """Return the fields that an object has in JSON, in their usual order. Raises `KeyError`."""
-    found: dict[str, Field] = {}
+    """Return a struct's JSON fields in order, with inlined structs expanded. Raises `KeyError`."""
+    fields: dict[str, Field] = {}
     for name, field in own_fields(struct).items():
-        found |= fields_of(field.type) if name.startswith("<") else {name: field}
-    return found
+        fields |= fields_of(field.type) if name.startswith("<") else {name: field}
+    return fields

@@ -1,4 +1,4 @@
-"""Reads plain values of JSON for fields of a type, in the one form that Kubernetes gives them."""
+"""Validates scalar JSON values against their field's type, and brings them into canonical form."""
 
 from __future__ import annotations
 
@@ -17,56 +17,56 @@ if TYPE_CHECKING:
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)", re.ASCII)
 _TIMES_MAX: Final = 256
-_TEXT_CHARACTERS_MAX: Final = 128
-"""The length of a time or a quantity, both of which are cached."""
+_CACHED_LENGTH_MAX: Final = 128
+"""The maximum length of a timestamp or quantity, since both are cached."""
 _HUGE_EXPONENT: Final = re.compile(r"[eE][+-]?[1-9][0-9]{3}")
 _BITS: Final = {"int32": 31, "int64": 63}
 
 
 class WrongType(Exception):
-    """A value has another type than its field. `path` is completed on the way up."""
+    """A value does not match the type of its field. Callers prepend to `path` as it propagates."""
 
-    def __init__(self, found: str, wanted: str) -> None:
-        super().__init__(found, wanted)
-        self.found = found
-        self.wanted = wanted
+    def __init__(self, actual: str, expected: str) -> None:
+        super().__init__(actual, expected)
+        self.actual = actual
+        self.expected = expected
         self.struct = ""
         self.path: list[str] = []
 
     def __str__(self) -> str:
-        """Return Go's text."""
-        if not self.wanted:
-            return self.found
+        """Return the message of Go's `json.UnmarshalTypeError`."""
+        if not self.expected:
+            return self.actual
         field = f"Go struct field {self.struct}.{'.'.join(self.path)}"
-        place = field if self.struct else "Go value"
-        return f"json: cannot unmarshal {self.found} into {place} of type {self.wanted}"
+        target = field if self.struct else "Go value"
+        return f"json: cannot unmarshal {self.actual} into {target} of type {self.expected}"
 
 
-def refuse(value: object, wanted: str) -> NoReturn:
-    """Raise `WrongType` for a value."""
+def raise_wrong_type(value: object, expected: str) -> NoReturn:
+    """Raise `WrongType` for a value that is not of the `expected` Go type."""
     names = {str: "string", bool: "bool", dict: "object", list: "array"}
-    raise WrongType(names.get(type(value), "number"), wanted)
+    raise WrongType(names.get(type(value), "number"), expected)
 
 
-def _of(*types: type, wanted: str) -> Callable[[Any], Any]:
-    """Return the reader of values that stay as they are."""
+def _passthrough(*types: type, expected: str) -> Callable[[Any], Any]:
+    """Return a reader that only checks a value's Python type."""
 
     def read(value: Any) -> Any:  # noqa: ANN401 - any JSON
         if type(value) not in types:
-            refuse(value, wanted)
+            raise_wrong_type(value, expected)
         return value
 
     return read
 
 
-def _integer(kind: str) -> Callable[[Any], Any]:
-    limit = 1 << _BITS[kind]
+def _integer(type_name: str) -> Callable[[Any], Any]:
+    limit = 1 << _BITS[type_name]
 
     def read(value: Any) -> int:  # noqa: ANN401 - any JSON
         if type(value) is not int:
-            refuse(value, kind)
+            raise_wrong_type(value, type_name)
         if not -limit <= value < limit:
-            raise WrongType(f"number {value}", kind)
+            raise WrongType(f"number {value}", type_name)
         return value
 
     return read
@@ -74,9 +74,9 @@ def _integer(kind: str) -> Callable[[Any], Any]:
 
 def _quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
-        refuse(value, "Quantity")
+        raise_wrong_type(value, "Quantity")
     text = str(value)
-    if len(text) > _TEXT_CHARACTERS_MAX or _HUGE_EXPONENT.search(text):
+    if len(text) > _CACHED_LENGTH_MAX or _HUGE_EXPONENT.search(text):
         raise WrongType(f"the quantity {abridged(text)} has too many digits", "")
     try:
         return canonical(text)
@@ -84,25 +84,25 @@ def _quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
         raise WrongType(str(error), "") from error
 
 
-def _moment(digits: str) -> Callable[[Any], Any]:
-    # A status has many times, and most of them are equal.
+def _timestamp(precision: str) -> Callable[[Any], Any]:
+    # A status has many timestamps, most of them equal.
     @lru_cache(_TIMES_MAX)
     def read_text(value: str) -> str:
         with suppress(ValueError, OverflowError):
-            if len(value) <= _TEXT_CHARACTERS_MAX and _TIME.fullmatch(value):
+            if len(value) <= _CACHED_LENGTH_MAX and _TIME.fullmatch(value):
                 utc = datetime.fromisoformat(value).astimezone(UTC).replace(tzinfo=None)
-                return f"{utc.isoformat(timespec=digits)}Z"
+                return f"{utc.isoformat(timespec=precision)}Z"
         raise WrongType(f'parsing time "{abridged(value)}" as RFC 3339: it has another form', "")
 
     def read(value: Any) -> str:  # noqa: ANN401 - any JSON
-        return read_text(value) if type(value) is str else refuse(value, "Time")
+        return read_text(value) if type(value) is str else raise_wrong_type(value, "Time")
 
     return read
 
 
 def _bytes(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) is not str:
-        refuse(value, "[]uint8")
+        raise_wrong_type(value, "[]uint8")
     try:
         decode_base64(value)
     except ValueError as error:
@@ -110,23 +110,23 @@ def _bytes(value: Any) -> str:  # noqa: ANN401 - any JSON
     return value.replace("\n", "").replace("\r", "")
 
 
-PLAIN: Final[dict[str, Callable[[Any], Any]]] = {
-    "string": _of(str, wanted="string"),
-    "bool": _of(bool, wanted="bool"),
+SCALAR_READERS: Final[dict[str, Callable[[Any], Any]]] = {
+    "string": _passthrough(str, expected="string"),
+    "bool": _passthrough(bool, expected="bool"),
     "int32": _integer("int32"),
     "int64": _integer("int64"),
-    "float64": _of(int, float, wanted="float64"),
+    "float64": _passthrough(int, float, expected="float64"),
     "bytes": _bytes,
     "quantity": _quantity,
-    "int-or-string": _of(str, int, wanted="IntOrString"),
-    "time": _moment("seconds"),
-    "micro-time": _moment("microseconds"),
-    "duration": _of(str, wanted="string"),
+    "int-or-string": _passthrough(str, int, expected="IntOrString"),
+    "time": _timestamp("seconds"),
+    "micro-time": _timestamp("microseconds"),
+    "duration": _passthrough(str, expected="string"),
     "raw": lambda value: value,
 }
-"""The readers of all types without fields. Each raises `WrongType`."""
+"""The reader of each scalar type. Each raises `WrongType`."""
 
-EMPTY: Final[dict[str, Any]] = {
+ZERO_VALUES: Final[dict[str, Any]] = {
     "string": "",
     "bool": False,
     "int32": 0,
@@ -136,4 +136,4 @@ EMPTY: Final[dict[str, Any]] = {
     "int-or-string": 0,
     "duration": "0s",
 }
-"""What a field without a value has, if it is not omitted. All others have `null`."""
+"""The zero value of each scalar type, for fields without `omitempty`. Other types have `null`."""

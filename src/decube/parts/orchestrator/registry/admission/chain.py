@@ -16,7 +16,7 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.model.schema.decoder import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.admission.plugins.default_classes import (
@@ -232,6 +232,6 @@ def use_part(request: AdmissionAttributes, part: AdmissionAttributes) -> None:
 def complete_part(patched: Object) -> Object:
     """Return a changed part in its canonical form. Raises `Refused`."""
     try:
-        return read(patched, type_of(patched["apiVersion"], patched["kind"]), Unknown())
+        return normalize(patched, type_of(patched["apiVersion"], patched["kind"]), UnknownFields())
     except (WrongType, KeyError) as error:
         raise bad_request(f"the changed object cannot be read: {error}") from error

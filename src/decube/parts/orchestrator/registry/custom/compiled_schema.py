@@ -21,7 +21,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import Obje
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomType
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.model.schema.decoder import Unknown
+    from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 
 # How many of each cost as much as decoding and validating one plain value.
 _DEFAULT_BYTES_PER_VALUE: Final = 100
@@ -73,7 +73,7 @@ class CompiledSchema:
         """Compute every property that walks the whole schema, and compile the `pattern`s."""
         _ = self.root.has_rules, self.root.has_defaults, self.object_type, self.cost
 
-    def prune_and_default(self, item: Object, unknown: Unknown) -> Object:
+    def prune_and_default(self, item: Object, unknown: UnknownFields) -> Object:
         """Return an object without unknown fields and with its defaults. Raises `WrongType`."""
         return read_object({"metadata": {}, **item}, self.root, unknown)
 

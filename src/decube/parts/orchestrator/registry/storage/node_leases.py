@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.parts.orchestrator.model.kinds import LEASES
-from decube.parts.orchestrator.model.schema.values import PLAIN, WrongType
+from decube.parts.orchestrator.model.schema.values import SCALAR_READERS, WrongType
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.store.delegating import DelegatingStore
 from decube.store.types import KeyRange, RangeRequest
@@ -144,7 +144,7 @@ def _is_renewal(after: Object, before: Object, manager: str) -> bool:
 
 _KNOWN_MAX: Final = 100_000
 _TIME_BYTES: Final = len("2026-01-01T00:00:00.000000Z")
-_read_time = PLAIN["micro-time"]
+_read_time = SCALAR_READERS["micro-time"]
 
 
 class Renewal(NamedTuple):

@@ -17,7 +17,7 @@ import msgspec
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import ObjectT, kind_of
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.model.schema.decoder import Unknown
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.storage import records, versions
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
@@ -105,7 +105,7 @@ def decode(
     if versions.is_v1_autoscaler(kind):
         item = versions.autoscaler_to_v1(item)
     if kind.custom is not None and _has_defaults(kind):
-        item = compiled_schema(kind.custom).prune_and_default(item, Unknown())
+        item = compiled_schema(kind.custom).prune_and_default(item, UnknownFields())
     item["kind"], item["apiVersion"] = kind.kind, kind.api_version
     item["metadata"]["resourceVersion"] = str(revision)
     if kind.key_prefix == records.ROOT:

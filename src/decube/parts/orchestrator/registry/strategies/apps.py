@@ -229,8 +229,8 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
             strategy["rollingUpdate"].setdefault("partition", 0)
             strategy["rollingUpdate"].setdefault("maxUnavailable", 1)
         retention = spec.setdefault("persistentVolumeClaimRetentionPolicy", {})
-        for name in ("whenDeleted", "whenScaled"):
-            retention.setdefault(name, "Retain")
+        retention.setdefault("whenDeleted", "Retain")
+        retention.setdefault("whenScaled", "Retain")
         for claim in spec.get("volumeClaimTemplates", ()):
             claim |= {"kind": "PersistentVolumeClaim", "apiVersion": "v1"}
             claim["spec"].setdefault("volumeMode", "Filesystem")

@@ -84,9 +84,9 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
             detail = "must be greater than or equal to `minReplicas`"
             errors.invalid("spec.maxReplicas", max_replicas, detail)
         target = spec.get("scaleTargetRef", {})
-        for name in ("kind", "name"):
-            path = f"spec.scaleTargetRef.{name}"
-            validate_required_format(target.get(name), formats.path_segment, path, errors)
+        for field, value in (("kind", target.get("kind")), ("name", target.get("name"))):
+            path = f"spec.scaleTargetRef.{field}"
+            validate_required_format(value, formats.path_segment, path, errors)
         if "/" not in target.get("apiVersion", "") and target["kind"] != "ReplicationController":
             detail, path = "apiVersion must specify API group", "spec.scaleTargetRef.apiVersion"
             errors.invalid(path, target.get("apiVersion", ""), detail)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Generic, cast
 from typing_extensions import TypeVar
 
 from decube.parts.orchestrator.model.metadata import Object
-from decube.parts.orchestrator.model.schema.decoder import Unknown, reader_of
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, reader_of
 from decube.parts.orchestrator.model.schema.types import fields_of, type_of
 from decube.parts.orchestrator.validation import formats
 
@@ -137,6 +137,17 @@ def copy_field(target: Mapping[str, object], source: Mapping[str, object], field
         cast(Object, target).pop(field, None)
 
 
+def default_fields(
+    target: Mapping[str, object], source: Mapping[str, object], *fields: str
+) -> None:
+    """Copy each named field from `source`, unless `target` has it or `source` does not."""
+    for field in fields:
+        if field in source:
+            cast(Object, target).setdefault(field, source[field])
+
+
 def _empty_status(api_version: str, kind: str) -> Object:
     """Return the zero value of a kind's status: the fields without `omitempty`."""
-    return dict(reader_of(fields_of(type_of(api_version, kind))["status"].type)({}, Unknown()))
+    return dict(
+        reader_of(fields_of(type_of(api_version, kind))["status"].type)({}, UnknownFields())
+    )

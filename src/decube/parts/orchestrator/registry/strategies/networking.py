@@ -239,8 +239,8 @@ def _validate_policy_port(port: NetworkPolicyPort, path: str, errors: FieldError
 
 
 def _validate_peer(peer: NetworkPolicyPeer, path: str, errors: FieldErrors) -> None:
-    for name in ("podSelector", "namespaceSelector"):
-        validate_label_selector(peer.get(name), f"{path}.{name}", errors)
+    validate_label_selector(peer.get("podSelector"), f"{path}.podSelector", errors)
+    validate_label_selector(peer.get("namespaceSelector"), f"{path}.namespaceSelector", errors)
     block = peer.get("ipBlock")
     if block is not None:
         _validate_ip_block(block, f"{path}.ipBlock", errors)

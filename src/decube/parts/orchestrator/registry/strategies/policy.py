@@ -30,9 +30,12 @@ class PodDisruptionBudgetStrategy(Strategy[PodDisruptionBudget]):
         if "minAvailable" in spec and "maxUnavailable" in spec:
             go_struct = {f"{name[0].upper()}{name[1:]}": spec.get(name) for name in _SPEC_FIELDS}
             errors.invalid("spec", go_struct, "minAvailable and maxUnavailable cannot be both set")
-        for name in ("minAvailable", "maxUnavailable"):
-            validate_int_or_percent(spec.get(name), f"spec.{name}", errors)
-            validate_at_most_100_percent(spec.get(name), f"spec.{name}", errors)
+        for path, value in (
+            ("spec.minAvailable", spec.get("minAvailable")),
+            ("spec.maxUnavailable", spec.get("maxUnavailable")),
+        ):
+            validate_int_or_percent(value, path, errors)
+            validate_at_most_100_percent(value, path, errors)
         validate_label_selector(spec.get("selector"), "spec.selector", errors)
         policy = spec.get("unhealthyPodEvictionPolicy")
         if policy is not None and policy not in _UNHEALTHY_POD_POLICIES:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from decube.access.authorization.kinds import ACTIONS_MAX
 from decube.access.authorization.types import GROUP
@@ -20,7 +20,11 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _USER_AND_GROUP: Final = frozenset({"User", "Group"})
-_RESOURCE_FIELDS: Final = ("apiGroups", "resources", "resourceNames")
+_RESOURCE_FIELDS: Final[tuple[Literal["apiGroups", "resources", "resourceNames"], ...]] = (
+    "apiGroups",
+    "resources",
+    "resourceNames",
+)
 
 
 class RoleStrategy(StatuslessStrategy[ClusterRole]):
@@ -100,8 +104,8 @@ def _validate_policy_rule(
         errors.required(f"{path}.apiGroups", "resource rules must supply at least one api group")
     if not rule.get("resources"):
         errors.required(f"{path}.resources", "resource rules must supply at least one resource")
-    combinations = 1
-    for name in ("verbs", *_RESOURCE_FIELDS):
+    combinations = len(rule.get("verbs") or "*")
+    for name in _RESOURCE_FIELDS:
         combinations *= len(rule.get(name) or "*")
     if combinations > ACTIONS_MAX:
         errors.forbidden(path, f"allows more than {ACTIONS_MAX} combinations: write several rules")

@@ -59,8 +59,10 @@ class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
         spec.setdefault("attachRequired", True)
         spec.setdefault("fsGroupPolicy", "ReadWriteOnceWithFSType")
         spec.setdefault("volumeLifecycleModes", ["Persistent"])
-        for name in ("podInfoOnMount", "requiresRepublish", "seLinuxMount", "storageCapacity"):
-            spec.setdefault(name, False)
+        spec.setdefault("podInfoOnMount", False)
+        spec.setdefault("requiresRepublish", False)
+        spec.setdefault("seLinuxMount", False)
+        spec.setdefault("storageCapacity", False)
 
     def validate(self, driver: CSIDriver, errors: FieldErrors) -> None:
         """Validate `fsGroupPolicy` and `volumeLifecycleModes`."""

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.schema.decoder import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.values import WrongType
 
 DEPLOYMENT = "apps/v1.Deployment"
@@ -18,46 +18,48 @@ def pod(**container: object) -> dict[str, Any]:
 
 def test_an_object_has_the_form_that_kubernetes_returns() -> None:
     resources = {"limits": {"cpu": 0.5, "memory": "1024Mi"}, "requests": {}}
-    found = read(pod(name="a", image="", args=[], resources=resources), "core/v1.Pod", Unknown())
+    found = normalize(
+        pod(name="a", image="", args=[], resources=resources), "core/v1.Pod", UnknownFields()
+    )
     container = {"name": "a", "resources": {"limits": {"cpu": "500m", "memory": "1Gi"}}}
     assert found == {"metadata": {}, "spec": {"containers": [container]}, "status": {}}
 
 
 def test_a_field_that_is_always_there_gets_its_empty_value() -> None:
-    found = read({}, DEPLOYMENT, Unknown())
+    found = normalize({}, DEPLOYMENT, UnknownFields())
     template = {"metadata": {}, "spec": {"containers": None}}
     assert found["spec"] == {"selector": None, "template": template, "strategy": {}}
 
 
 def test_times_and_quantities_are_always_there() -> None:
     """They were omitted if empty, but Kubernetes returns `lastProbeTime: null`."""
-    condition = read({"type": "Ready"}, "core/v1.PodCondition", Unknown())
+    condition = normalize({"type": "Ready"}, "core/v1.PodCondition", UnknownFields())
     assert condition["lastProbeTime"] is condition["lastTransitionTime"] is None
-    assert read({}, "core/v1.ResourceFieldSelector", Unknown())["divisor"] == "0"
-    assert read({}, "meta/v1.ObjectMeta", Unknown()) == {}
+    assert normalize({}, "core/v1.ResourceFieldSelector", UnknownFields())["divisor"] == "0"
+    assert normalize({}, "meta/v1.ObjectMeta", UnknownFields()) == {}
 
 
 def test_an_empty_list_is_none() -> None:
     """It stayed a list, but Kubernetes returns `null`."""
-    found = read({"spec": {"containers": []}}, "core/v1.Pod", Unknown())
+    found = normalize({"spec": {"containers": []}}, "core/v1.Pod", UnknownFields())
     assert found["spec"] == {"containers": None}
 
 
 def test_zero_is_kept_where_it_means_something() -> None:
-    found = read({"spec": {"replicas": 0, "minReadySeconds": 0}}, DEPLOYMENT, Unknown())
+    found = normalize({"spec": {"replicas": 0, "minReadySeconds": 0}}, DEPLOYMENT, UnknownFields())
     assert found["spec"]["replicas"] == 0
     assert "minReadySeconds" not in found["spec"]
 
 
 def test_unknown_fields_are_reported_with_their_place() -> None:
-    unknown = Unknown()
-    read({**pod(name="a", imgae="x"), "kindd": "Pod"}, "core/v1.Pod", unknown)
+    unknown = UnknownFields()
+    normalize({**pod(name="a", imgae="x"), "kindd": "Pod"}, "core/v1.Pod", unknown)
     assert unknown.paths == ["spec.containers[0].imgae", "kindd"]
 
 
 def test_a_wrong_type_names_its_place() -> None:
     with pytest.raises(WrongType) as refused:
-        read({"spec": {"replicas": "3"}}, DEPLOYMENT, Unknown())
+        normalize({"spec": {"replicas": "3"}}, DEPLOYMENT, UnknownFields())
     assert str(refused.value) == (
         "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type "
         "int32"
@@ -72,5 +74,5 @@ def test_a_wrong_type_names_its_place() -> None:
     ],
 )
 def test_times_are_utc_with_whole_seconds(given: str, wanted: str) -> None:
-    found = read({"metadata": {"creationTimestamp": given}}, "core/v1.Pod", Unknown())
+    found = normalize({"metadata": {"creationTimestamp": given}}, "core/v1.Pod", UnknownFields())
     assert found["metadata"]["creationTimestamp"] == wanted

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.parts.orchestrator.model.schema.protobuf import MAGIC, Malformed, decode
+from decube.parts.orchestrator.model.schema.protobuf import MAGIC, MalformedProtobuf, decode
 
 
 def field(number: int, content: bytes | str) -> bytes:
@@ -46,5 +46,5 @@ def test_a_negative_number_is_decoded() -> None:
     [b"\x0a", b"\x0a\x05a", b"\x0b", b"\x80" * 11, b"\x08\x01", field(1, field(1, b"\xff"))],
 )
 def test_other_bytes_are_refused(content: bytes) -> None:
-    with pytest.raises(Malformed):
+    with pytest.raises(MalformedProtobuf):
         decode(envelope("v1", "ConfigMap", content))

@@ -10,7 +10,7 @@ from decube.kit.document_limits import TooLarge
 from decube.kit.offload import LARGE
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.schema.decoder import Unknown
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.registry.custom.compiled_schema import cost_of
 from decube.parts.orchestrator.registry.custom.schema.object_validation import Checker
 from decube.parts.orchestrator.registry.custom.schema.structural import Schema, read_value
@@ -26,7 +26,7 @@ def test_defaults_cannot_expand_without_a_limit() -> None:
     for _ in range(6):
         schema = list_of({"type": "object", "properties": {"a": schema}}, default=[{}] * 10)
     with pytest.raises(TooLarge, match="its defaults"):
-        read_value([{}], Schema(schema), Unknown())
+        read_value([{}], Schema(schema), UnknownFields())
 
 
 def test_a_slow_pattern_is_not_tried_on_a_long_text() -> None:

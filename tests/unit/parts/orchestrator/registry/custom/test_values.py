@@ -11,7 +11,7 @@ import pytest
 from decube.parts.orchestrator.model.custom_types import CustomType, ScalePaths
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.model.schema.decoder import Unknown
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.storage.rows import decode, encode, response_json
 from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
@@ -57,7 +57,7 @@ WIDGETS = CustomType(
 
 
 def read(spec: Any) -> tuple[dict[str, Any], list[str]]:  # noqa: ANN401 - any JSON
-    unknown = Unknown()
+    unknown = UnknownFields()
     return compiled_schema(WIDGETS).prune_and_default({"spec": spec}, unknown), unknown.paths
 
 

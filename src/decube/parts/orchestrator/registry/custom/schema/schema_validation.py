@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.document_limits import TooLarge, abridged
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.schema.decoder import Unknown
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import RULES, check_rule_fields
 from decube.parts.orchestrator.registry.custom.schema.object_validation import Checker
@@ -163,7 +163,7 @@ def _check_identity(schema: Object, path: str, level: str, causes: FieldErrors) 
 def _check_default(schema: Object, path: str, level: str, causes: FieldErrors) -> None:
     """Check that a default is valid by its own schema."""
     value: Any = schema["default"]
-    field, unknown = f"{path}.default", Unknown()
+    field, unknown = f"{path}.default", UnknownFields()
     if level == "root":
         causes.forbidden(field, "must not be set at the root")
         return

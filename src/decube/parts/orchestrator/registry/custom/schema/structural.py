@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.document_limits import EXPANSION_BYTES_MAX, TooLarge
-from decube.parts.orchestrator.model.schema.decoder import Unknown, read
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, WHOLE, Shape, shape_of
 
@@ -83,7 +83,7 @@ class Schema:
         """The default with the defaults of its parts. Raises `TooLarge` and `WrongType`."""
         if self.default is None:
             return b"null"
-        return msgspec.json.encode(read_value(self.default, self, Unknown()))
+        return msgspec.json.encode(read_value(self.default, self, UnknownFields()))
 
     def of_field(self, name: str) -> Schema | None:
         """Return the schema of a field or entry."""
@@ -117,7 +117,7 @@ class Schema:
         return Shape(items=self.items.shape, keys=keys if relation == "map" else {})
 
 
-def read_object(value: Object, schema: Schema | None, unknown: Unknown) -> Object:
+def read_object(value: Object, schema: Schema | None, unknown: UnknownFields) -> Object:
     """Return an object with its identity, without unknown fields, and with its defaults.
 
     Raises `WrongType` for wrong metadata, and `TooLarge`.
@@ -125,7 +125,7 @@ def read_object(value: Object, schema: Schema | None, unknown: Unknown) -> Objec
     return _Reader(unknown).read_object(value, schema)
 
 
-def read_value(value: Any, schema: Schema | None, unknown: Unknown) -> Any:  # noqa: ANN401
+def read_value(value: Any, schema: Schema | None, unknown: UnknownFields) -> Any:  # noqa: ANN401
     """Return a value in the form in which it is stored. Raises `WrongType` and `TooLarge`."""
     return _Reader(unknown).read(value, schema)
 
@@ -133,7 +133,7 @@ def read_value(value: Any, schema: Schema | None, unknown: Unknown) -> Any:  # n
 class _Reader:
     """Reads one value. It limits the sum of the defaults, which each item of a list can get."""
 
-    def __init__(self, unknown: Unknown) -> None:
+    def __init__(self, unknown: UnknownFields) -> None:
         self._unknown = unknown
         self._default_bytes = 0
 
@@ -141,7 +141,7 @@ class _Reader:
         found = {name: value[name] for name in IDENTITY if name in value}
         if "metadata" in found:
             known = len(self._unknown)
-            found["metadata"] = read(found["metadata"], META, self._unknown)
+            found["metadata"] = normalize(found["metadata"], META, self._unknown)
             self._unknown.add_parent(known, "metadata")
         rest = {name: item for name, item in value.items() if name not in IDENTITY}
         return found | self._read_fields(rest, schema)

@@ -10,7 +10,7 @@ from functools import cache, cached_property, lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.schema.types import fields_of, is_atomic
-from decube.parts.orchestrator.model.schema.values import EMPTY
+from decube.parts.orchestrator.model.schema.values import ZERO_VALUES
 from decube.parts.orchestrator.registry.patches.managed.field_sets import step_of
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ def _keys(struct: str, names: list[str]) -> dict[str, Any]:
     fields = fields_of(struct)
     return {
         name: _KEY_DEFAULTS.get(
-            name, None if fields[name].is_omitted else EMPTY.get(fields[name].type)
+            name, None if fields[name].is_omitted else ZERO_VALUES.get(fields[name].type)
         )
         for name in sorted(names)
     }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from decube.parts.orchestrator.model.api import (
     MutatingAdmissionPolicy,
@@ -43,7 +43,10 @@ _REINVOCATION_POLICIES: Final = frozenset({"IfNeeded", "Never"})
 _PATCH_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 _PolicySpec: TypeAlias = ValidatingAdmissionPolicySpec | MutatingAdmissionPolicySpec
 _BindingSpec: TypeAlias = ValidatingAdmissionPolicyBindingSpec | MutatingAdmissionPolicyBindingSpec
-_RULE_FIELDS: Final = ("resourceRules", "excludeResourceRules")
+_RULE_FIELDS: Final[tuple[Literal["resourceRules", "excludeResourceRules"], ...]] = (
+    "resourceRules",
+    "excludeResourceRules",
+)
 _FAILURE_POLICIES: Final = frozenset({"Fail", "Ignore"})
 _CEL_IDENTIFIER: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 

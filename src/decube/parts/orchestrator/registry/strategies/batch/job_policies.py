@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.field_errors import OMITTED
 from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.pod_specs import CONTAINER_LISTS
 from decube.parts.orchestrator.validation.values import enumerate_duplicates, validate_format
 
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ def validate_pod_failure_policy(
     pod_spec = spec["template"]["spec"]
     names = {
         container["name"]
-        for containers_field in ("containers", "initContainers")
+        for containers_field in CONTAINER_LISTS
         for container in pod_spec.get(containers_field) or ()
     }
     for index, rule in enumerate(rules):

@@ -19,7 +19,11 @@ from decube.parts.orchestrator.registry.strategies.pod_templates import (
 )
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
-from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_template
+from decube.parts.orchestrator.validation.pod_specs import (
+    CONTAINER_LISTS,
+    default_pod_spec,
+    validate_pod_template,
+)
 from decube.parts.orchestrator.validation.values import validate_non_negative
 
 if TYPE_CHECKING:
@@ -212,7 +216,7 @@ def _allowed_template(job: Job, old: Job) -> PodTemplateSpec:
         copy_field(allowed["metadata"], template["metadata"], name)
     for name in _SCHEDULING_FIELDS:
         copy_field(allowed["spec"], template["spec"], name)
-    for field in ("containers", "initContainers"):
+    for field in CONTAINER_LISTS:
         pairs = zip(template["spec"].get(field, ()), allowed["spec"].get(field, ()), strict=False)
         for container, allowed_container in pairs:
             copy_field(allowed_container, container, "resources")

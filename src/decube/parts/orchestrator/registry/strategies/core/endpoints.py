@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from decube.parts.orchestrator.model.api import Endpoints
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import EndpointAddress
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
-_ADDRESS_FIELDS: Final = ("addresses", "notReadyAddresses")
+_ADDRESS_FIELDS: Final[tuple[Literal["addresses", "notReadyAddresses"], ...]] = (
+    "addresses",
+    "notReadyAddresses",
+)
 _LINK_LOCAL_MULTICAST: Final = (
     ipaddress.ip_network("224.0.0.0/24"),
     ipaddress.ip_network("ff02::/16"),

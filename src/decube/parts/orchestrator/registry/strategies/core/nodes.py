@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from decube.parts.orchestrator.model.api import Node
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY
@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
 
-_RESOURCE_FIELDS: Final = ("capacity", "allocatable")
+_RESOURCE_FIELDS: Final[tuple[Literal["capacity", "allocatable"], ...]] = (
+    "capacity",
+    "allocatable",
+)
 _IMMUTABLE_POD_CIDR: Final = 'node updates may not change podCIDR except from "" to valid'
 
 

@@ -9,7 +9,11 @@ from decube.parts.orchestrator.model.api import Pod
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.pods import is_record, is_terminal
-from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, copy_field
+from decube.parts.orchestrator.registry.strategies.base import (
+    CoreStrategy,
+    copy_field,
+    default_fields,
+)
 from decube.parts.orchestrator.validation.pods import (
     add_default_tolerations,
     default_pod,
@@ -47,9 +51,7 @@ class PodStrategy(CoreStrategy[Pod]):
             self._strip_record_defaults(pod, old)
             return
         add_default_tolerations(pod["spec"])
-        for name in ("priority", "preemptionPolicy"):
-            if name in old["spec"]:
-                pod["spec"].setdefault(name, old["spec"][name])
+        default_fields(pod["spec"], old["spec"], "priority", "preemptionPolicy")
 
     def prepare_for_subresource_update(self, pod: Pod, old: Pod, subresource: str) -> None:
         """Let the `ephemeralcontainers` subresource change only those containers."""
@@ -68,10 +70,8 @@ class PodStrategy(CoreStrategy[Pod]):
     def prepare_for_status_update(self, pod: Pod, old: Pod) -> None:
         """Restore the spec, and the status fields that an agent may have left out."""
         super().prepare_for_status_update(pod, old)
-        status, old_status = pod["status"], old.get("status", {})
-        for name in ("qosClass", "observedGeneration", "resourceClaimStatuses"):
-            if name in old_status:
-                status.setdefault(name, old_status[name])
+        fields = ("qosClass", "observedGeneration", "resourceClaimStatuses")
+        default_fields(pod["status"], old.get("status", {}), *fields)
 
     def validate(self, pod: Pod, errors: FieldErrors) -> None:
         """Validate the spec."""
@@ -106,9 +106,10 @@ class PodStrategy(CoreStrategy[Pod]):
         if is_record(old) and pod["status"].get("podIPs"):
             # Services and network policies would use them.
             errors.forbidden("status.podIPs", "a pod without containers has no addresses")
-        for name in ("podIPs", "hostIPs"):
-            for index, address in enumerate(pod["status"].get(name, ())):
-                validate_ip(address.get("ip", ""), f"status.{name}[{index}]", errors)
+        for index, pod_ip in enumerate(pod["status"].get("podIPs", ())):
+            validate_ip(pod_ip.get("ip", ""), f"status.podIPs[{index}]", errors)
+        for index, host_ip in enumerate(pod["status"].get("hostIPs", ())):
+            validate_ip(host_ip.get("ip", ""), f"status.hostIPs[{index}]", errors)
         qos = pod.get("status", {}).get("qosClass")
         if qos != old.get("status", {}).get("qosClass"):
             errors.invalid("status.qosClass", qos, IMMUTABLE)

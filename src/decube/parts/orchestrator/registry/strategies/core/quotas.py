@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from decube.parts.orchestrator.model.api import LimitRange, ResourceQuota
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
@@ -39,7 +39,14 @@ _RESOURCES_BY_SCOPE: Final = {
 _CONFLICTING_SCOPES: Final = (("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating"))
 _SCOPES_WITH_VALUES: Final = ("PriorityClass", "VolumeAttributesClass")
 _LIMIT_TYPES: Final = ("Pod", "Container", "PersistentVolumeClaim")
-_LIMIT_FIELDS: Final = ("max", "min", "default", "defaultRequest", "maxLimitRequestRatio")
+_LimitField: TypeAlias = Literal["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"]
+_LIMIT_FIELDS: Final[tuple[_LimitField, ...]] = (
+    "max",
+    "min",
+    "default",
+    "defaultRequest",
+    "maxLimitRequestRatio",
+)
 # The lower and the higher field, the fields whose path and value an error shows, and both labels.
 _ORDERED_PAIRS: Final = (
     ("min", "max", "min", "min", "min", "max"),
@@ -89,8 +96,8 @@ class ResourceQuotaStrategy(CoreStrategy[ResourceQuota]):
         self, quota: ResourceQuota, _old: ResourceQuota, errors: FieldErrors
     ) -> None:
         """Validate the quantities in `status.hard` and `status.used`."""
-        for name in ("hard", "used"):
-            _validate_quota_resources(quota["status"].get(name, {}), f"status.{name}", errors)
+        _validate_quota_resources(quota["status"].get("hard", {}), "status.hard", errors)
+        _validate_quota_resources(quota["status"].get("used", {}), "status.used", errors)
 
     def validate_transition(
         self, quota: ResourceQuota, old: ResourceQuota, errors: FieldErrors

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from decube.parts.orchestrator.model.api import PodTemplate, ReplicationController
 from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, StatuslessStrategy
@@ -14,7 +14,12 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 
-_REPLICA_SUBCOUNTS: Final = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
+_Subcount: TypeAlias = Literal["fullyLabeledReplicas", "readyReplicas", "availableReplicas"]
+_REPLICA_SUBCOUNTS: Final[tuple[_Subcount, ...]] = (
+    "fullyLabeledReplicas",
+    "readyReplicas",
+    "availableReplicas",
+)
 
 
 class PodTemplateStrategy(StatuslessStrategy[PodTemplate]):

@@ -7,7 +7,11 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.parts.orchestrator.model.api import Service
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
-from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, copy_field
+from decube.parts.orchestrator.registry.strategies.base import (
+    CoreStrategy,
+    copy_field,
+    default_fields,
+)
 from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_labels
@@ -134,9 +138,7 @@ def _restore_cluster_ips(spec: ServiceSpec, old_spec: ServiceSpec) -> None:
         spec.get("clusterIPs") in (None, old_spec.get("clusterIPs"))
     ):
         spec["clusterIPs"] = [spec["clusterIP"]]
-    for name in ("ipFamilyPolicy", "ipFamilies"):
-        if name in old_spec:
-            spec.setdefault(name, old_spec[name])
+    default_fields(spec, old_spec, "ipFamilyPolicy", "ipFamilies")
 
 
 def _restore_node_ports(spec: ServiceSpec, old_spec: ServiceSpec) -> None:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
-from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim
+from decube.parts.orchestrator.model.api import (
+    PersistentVolume,
+    PersistentVolumeClaim,
+    TypedObjectReference,
+)
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
@@ -162,8 +166,8 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
         default_claim_spec(claim["spec"])
         status = claim["status"]
         status.setdefault("phase", "Pending")
-        for name in ("capacity", "allocatedResources"):
-            round_quantities(status.get(name))
+        round_quantities(status.get("capacity"))
+        round_quantities(status.get("allocatedResources"))
 
     def prepare_for_create(self, claim: PersistentVolumeClaim) -> None:
         """Reset the status to `Pending`, and normalize the data source."""
@@ -225,7 +229,7 @@ def _normalize_data_sources(
     if source and not reference:
         group_kind = (source.get("apiGroup") or "", source["kind"])
         if group_kind in _DATA_SOURCE_KINDS or "dataSource" in old_spec:
-            spec["dataSourceRef"] = {**source}
+            spec["dataSourceRef"] = cast(TypedObjectReference, dict(source))
         else:
             del spec["dataSource"]
     elif reference and not source and not reference.get("namespace"):
