@@ -24,7 +24,7 @@ _LINES_MAX: Final = 60
 _POLL_INTERVAL_S: Final = 0.1
 _NO_ANSWER: Final = (OSError, http.client.HTTPException, RefusedError)
 _ANY_KEY: Final = {"key": "AA==", "count_only": True}
-_REMOVAL: Final = re.compile(r"(\S+) (is removed in|does not answer, and counts as dead in) \d+ s")
+_REMOVAL: Final = re.compile(r"(\S+) (is removed in|does not respond, and counts as dead in) \d+ s")
 
 
 def wait_until_complete(machines: SeparateMachines) -> float:

@@ -70,7 +70,7 @@ def test_a_member_stays_if_the_others_have_no_majority(tmp_path: Path) -> None:
         dead, alive = cluster.followers
         dead.cut_power()
         refused = alive.run("replace", alive.name, "--yes", code=5)
-        assert f"{alive.name} cannot be removed: 1 of the other 2 members answer" in refused
+        assert f"{alive.name} cannot be removed: 1 of the other 2 members respond" in refused
         assert cluster.member_names() == ["m1", "m2", "m3"]
 
 

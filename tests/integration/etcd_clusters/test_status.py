@@ -36,8 +36,8 @@ def test_status_says_why_a_cluster_without_a_majority_is_unhealthy(tmp_path: Pat
             machine.cut_power()
         wait_until(lambda: not left.ask("status", code=7)["leader"], "the leader is gone")
         found = left.ask("status", code=7)
-        assert found["reason"] == "1 of 3 members answer, and 2 must"
-        assert "which does not answer" in left.run("history", code=7)
+        assert found["reason"] == "1 of 3 members respond, and 2 must"
+        assert "which does not respond" in left.run("history", code=7)
 
 
 def test_status_says_on_each_machine_why_backups_fail(tmp_path: Path) -> None:

@@ -40,7 +40,7 @@ def test_a_cluster_is_shown_once_with_its_members_also_after_a_failure(tmp_path:
             node.ensure_started()
             known, silent = clusters_of(node)
             assert known["status"]["leader"] == cluster.leader.name
-            assert "does not answer: connection refused" in silent["problem"]
+            assert "does not respond: connection refused" in silent["problem"]
             with visit(b, node.rest_address) as page:
                 page.get_by_text("3 of 3 members healthy").wait_for()
                 cluster.followers[0].cut_power()

@@ -84,7 +84,7 @@ def replace(
 ) -> None:
     """Remove a member, so that its machine, or a spare one, joins with a fresh copy.
 
-    It refuses if the others have no majority. It asks first on a terminal, and
+    It fails if the others have no quorum. It asks first on a terminal, and
     needs --yes elsewhere.
 
     For example:

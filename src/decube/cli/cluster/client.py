@@ -125,7 +125,7 @@ class ManagerClient:
                 raise error_from_response(response.status, response.read())
             yield response
         except TimeoutError as error:
-            raise Unavailable(f"the manager on {directory} does not answer") from error
+            raise Unavailable(f"the manager on {directory} does not respond") from error
         except PermissionError as error:
             raise _permission_denied(directory) from error
         except http.client.HTTPException as error:

@@ -18,7 +18,7 @@ DryRun = Annotated[bool, Parameter(negative=(), help="Only check the change, and
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class ManagerOptions:
-    """Which manager of this machine answers."""
+    """The flags that select a manager on this machine: its file or its data directory."""
 
     config: Annotated[
         str,

@@ -133,7 +133,7 @@ def disruption_blocker(state: ClusterState) -> str:
     if reason := paused_reason(state.shared):
         return reason
     if unresponsive or learners:
-        verb = "answer" if unresponsive else "vote"
+        verb = "respond" if unresponsive else "vote"
         return f"{', '.join(unresponsive or learners)} must {verb} first"
     if state.alarms:
         return f"the alarm {state.alarms[0].alarm} must end first"

@@ -98,7 +98,7 @@ class ClusterStatusCache:
             async with asyncio.timeout(2 * _TIMEOUT_S):
                 status = await in_network_thread(lambda: _get_status(address))
         except TimeoutError:
-            return KnownCluster(manager=address, problem="its manager answers too slowly")
+            return KnownCluster(manager=address, problem="its manager responds too slowly")
         except DecubeError as error:
             return KnownCluster(manager=address, problem=error.message)
         return KnownCluster(manager=address, status=status)
@@ -109,8 +109,8 @@ def _get_status(address: str) -> ClusterStatus:
     try:
         with open_url(f"http://{address}/cluster", timeout_s=_TIMEOUT_S) as response:
             if not is_success(response.status):
-                raise Unavailable(f"its manager does not answer: {response.reason}")
+                raise Unavailable(f"its manager does not respond: {response.reason}")
             return msgspec.json.decode(response.read(_BYTES_MAX), type=ClusterStatus)
     except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else str(error)
-        raise Unavailable(f"its manager does not answer: {reason}") from error
+        raise Unavailable(f"its manager does not respond: {reason}") from error

@@ -197,7 +197,7 @@ class MemberLifecycle:
         return self._restart is not None
 
     def _set_data_aside(self, reason: str) -> None:
-        """Set the data aside, so that the machine joins as a new member."""
+        """Set the local data aside, so that the machine rejoins as a new member."""
         moved = self._disk.set_aside(reason)
         _log.warning("the data of this member was set aside", reason=reason, path=str(moved))
         self._state_file.update(member_id=NO_MEMBER, cluster_id=0)

@@ -127,7 +127,7 @@ def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
     if settings is None:
         reason = unhealthy_reason(overview)
     elif alarms:
-        reason = f"alarm {', '.join(alarms)}: writes are refused"
+        reason = f"alarm {', '.join(alarms)}: writes are rejected"
     leader_metadata = next(
         (peer for peer in peers if leader and peer.member_id == leader.member.id), None
     )
@@ -163,13 +163,13 @@ def _waits_for(leader: MemberMetadata | None, peers: Sequence[MemberMetadata]) -
 def unhealthy_reason(overview: ClusterOverview) -> str:
     """Return why the cluster cannot accept writes."""
     if not overview.members:
-        return overview.own.reason or "etcd does not answer"
+        return overview.own.reason or "etcd does not respond"
     responding = sum(probed.status is not None for probed in overview.voters)
     if overview.failure_tolerance < 0:
         needed = quorum(len(overview.voters))
-        return f"{responding} of {len(overview.voters)} members answer, and {needed} must"
+        return f"{responding} of {len(overview.voters)} members respond, and {needed} must"
     return (
-        "the members have no leader" if overview.leader is None else "the cluster does not answer"
+        "the members have no leader" if overview.leader is None else "the cluster does not respond"
     )
 
 
@@ -215,13 +215,13 @@ def _member_reason(
         return _absence_reason(machine)
     if metadata is not None and metadata.reason:
         return metadata.reason
-    return "etcd does not answer"
+    return "etcd does not respond"
 
 
 def _absence_reason(machine: Machine) -> str:
     if machine.state == "left":
         return "its manager was stopped"
-    return f"the machine has not answered for {machine.silent_s:.0f} s"
+    return f"the machine has not responded for {machine.silent_s:.0f} s"
 
 
 def _member_status(

@@ -60,7 +60,7 @@ class ClusterService:
             return await self._context.events.read()
         except Unavailable as error:
             raise Unavailable(
-                f"the history is in etcd, which does not answer: {error.message}",
+                f"the history is in etcd, which does not respond: {error.message}",
                 hint="`decube cluster status` shows why; the log of each manager has its events",
             ) from error
 

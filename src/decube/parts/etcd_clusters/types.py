@@ -70,7 +70,7 @@ class KnownCluster(_Value, frozen=True, kw_only=True):
 
     # The address of the manager that was asked; empty for this server's own cluster.
     manager: str = ""
-    # None if the manager does not answer; `problem` says why.
+    # None if the manager does not respond; `problem` says why.
     status: ClusterStatus | None = None
     problem: str = ""
 

@@ -96,7 +96,7 @@ async def test_a_machine_without_a_group_is_told_what_to_set(ec2: Ec2) -> None:
         environment = {**metadata.environment, "AWS_ENDPOINT_URL": ec2.url}
         with pytest.raises(Unavailable, match=f"{own}, is not in an .*: set matches.name"):
             await find(settings, environment)
-    with pytest.raises(Unavailable, match=r"does not answer: outside of EC2, set matches.name"):
+    with pytest.raises(Unavailable, match=r"does not respond: outside of EC2, set matches.name"):
         await find(settings, {**environment, "AWS_REGION": "eu-west-1"})
 
 

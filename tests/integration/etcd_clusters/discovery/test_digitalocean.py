@@ -53,7 +53,7 @@ async def test_the_private_address_is_preferred(droplets: DigitalOcean) -> None:
 
 
 async def test_a_refused_token_is_invalid_and_not_printed(droplets: DigitalOcean) -> None:
-    with pytest.raises(Invalid, match="refuses the access token") as refused:
+    with pytest.raises(Invalid, match="rejects the access token") as refused:
         await opened(droplets.url, "etcd", token="wrong").find()  # noqa: S106
     assert "wrong" not in str(refused.value)
 
@@ -81,7 +81,7 @@ async def test_the_token_is_not_sent_elsewhere(droplets: DigitalOcean) -> None:
         request.send_header("location", f"{droplets.url}{request.path}")
         request.end_headers()
 
-    with responding(redirect) as address, pytest.raises(Unavailable, match="answers 302"):
+    with responding(redirect) as address, pytest.raises(Unavailable, match="responds with 302"):
         await opened(f"http://{address}", "etcd").find()
 
 

@@ -164,7 +164,7 @@ def test_the_keys_of_the_gossip_change_under_load(tmp_path: Path) -> None:
                     )
         for machine in cluster.machines:
             machine.wait_until_healthy()
-            assert not machine.logged("does not answer, and counts as dead")
+            assert not machine.logged("does not respond, and counts as dead")
 
 
 def replace(path: Path, content: bytes) -> None:

@@ -104,7 +104,7 @@ class MemberChanges:
         return ChangePlan(steps=tuple(steps), done=not request.dry_run)
 
     async def _remove(self, target: ProbedMember, url: str) -> None:
-        """Remove a member through another one, because a removed member stops."""
+        """Remove a member under the cluster lock, through another member, since it will exit."""
         keys = SharedKeys(self._context.etcd, url)
         name = self._context.options.member.name
         async with cluster_lock(keys, name, f"replacing {target.name}"):
@@ -203,7 +203,7 @@ def next_leader(overview: ClusterOverview, name: str) -> ProbedMember:
         if probed.member.is_learner:
             raise Conflict(f"{name} has no vote yet: it cannot lead")
         if probed.status is None:
-            raise Conflict(f"{name} does not answer: it cannot lead")
+            raise Conflict(f"{name} does not respond: it cannot lead")
         return probed
     candidates = [
         (probed.status.raft_applied_index, probed.name, probed)
@@ -227,7 +227,7 @@ def validate_removal(overview: ClusterOverview, target: ProbedMember) -> None:
     if responding < quorum(len(remaining)):
         raise Conflict(
             f"{target.name} cannot be removed: {responding} of the other {len(remaining)} members "
-            f"answer, and {quorum(len(remaining))} must",
+            f"respond, and {quorum(len(remaining))} must",
             hint="`decube cluster status` shows what the others wait for",
         )
 
@@ -277,7 +277,7 @@ def upgrade_path(overview: ClusterOverview, version_string: str) -> Sequence[str
     if unresponsive := [probed.name for probed in overview.members if probed.status is None]:
         raise Conflict(
             f"all members must run before an upgrade, and {', '.join(unresponsive)} does not "
-            "answer",
+            "respond",
             hint="`decube cluster replace NAME` gives the place of a dead member to another",
         )
     running = [Version.parse(probed.status.version) for probed in overview.members if probed.status]

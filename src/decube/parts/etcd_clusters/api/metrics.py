@@ -73,7 +73,7 @@ def _cluster_metrics(status: ClusterStatus) -> Iterator[Metric]:
     yield _unlabeled("size", "Number of members that the cluster should have.", status.size)
     yield _unlabeled("members", "Number of members.", len(members))
     responding = sum(machine.healthy for machine in members)
-    yield _unlabeled("members_healthy", "Number of members that answer.", responding)
+    yield _unlabeled("members_healthy", "Number of members that respond.", responding)
     yield _unlabeled(
         "tolerated_failures", "Number of members that can still fail.", status.tolerates
     )
@@ -99,7 +99,7 @@ def _machine_metrics(status: ClusterStatus) -> Iterator[Metric]:
     own = next((machine for machine in status.machines if machine.name == status.machine), None)
     if own is None:
         return
-    yield _unlabeled("member_healthy", "1 if this machine's etcd answers.", own.healthy)
+    yield _unlabeled("member_healthy", "1 if this machine's etcd responds.", own.healthy)
     yield _unlabeled("member_is_leader", "1 if this machine's member leads.", own.role == "leader")
     if own.member_id:
         yield from _member_metrics(own)
@@ -123,7 +123,7 @@ def _manager_metrics(counters: ManagerCounters) -> Iterator[Metric]:
     yield _unlabeled("gossip_frames_received_total", "Received frames.", gossip.frames_received)
     rejected = {reason: float(count) for reason, count in gossip.frames_rejected.items()}
     name = "decube_cluster_gossip_frames_refused_total"
-    yield Metric(name, "Refused frames.", rejected, "reason")
+    yield Metric(name, "Rejected frames.", rejected, "reason")
     expiry = {role: not_after.timestamp() for role, not_after in counters.certificates.items()}
     name = "decube_cluster_certificate_not_after_timestamp_seconds"
     yield Metric(name, "Expiry of a certificate of etcd.", expiry, "role")

@@ -22,10 +22,10 @@ _SHA256: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class Backup(msgspec.Struct, frozen=True, kw_only=True):
-    """A complete backup.
+    """A complete backup of an etcd cluster, as listed to users.
 
-    `checksum` is the SHA-256 of the database file without its trailer, in hex. e2d's snapshot file
-    has the id `e2d`, and neither a checksum, a revision (0), a cluster id nor a version.
+    `checksum` is the hex SHA-256 of the database file without its trailer. e2d's snapshot file has
+    the id `e2d`, and no checksum, revision (0), cluster id or version.
     """
 
     id: str

@@ -113,10 +113,10 @@ def bootstrap_blocker(
     if own.size == 1:
         return ""
     if missing is None:
-        return "discovery has not answered yet"
+        return "discovery has not responded yet"
     if missing >= quorum(own.size):
         return (
-            f"{missing} machines that discovery lists do not answer, and could run the cluster: "
+            f"{missing} machines that discovery lists do not respond, and could run the cluster: "
             "start them, or run `decube cluster restore --empty` if they have no data"
         )
     return ""

@@ -123,7 +123,7 @@ def _retry_bootstrap(
     existing = _step_for_existing_cluster(others, restoring)
     if isinstance(existing, Join):
         return existing
-    urls = {member.peer_url for member in proposal.founders}
+    urls = {member.peer_url for member in proposal.members}
     unreachable = len(urls) - 1 - sum(peer.peer_url in urls for peer in others)
     if unreachable > len(urls) // 2:
         return Wait(f"{unreachable} of the {len(urls)} machines that started the cluster are away")
@@ -139,7 +139,7 @@ def _step_for_existing_cluster(
         return Join(tuple(sorted(peer.client_url for peer in running)))
     with_data = sorted(peer.name for peer in others if peer.has_data)
     if with_data:
-        return Wait(f"{_names(with_data)} {_have(with_data)} data, but etcd does not answer there")
+        return Wait(f"{_names(with_data)} {_have(with_data)} data, but etcd does not respond there")
     if restoring:
         return Wait(f"{_names(restoring)} bootstraps the cluster again")
     bootstrapping = sorted(peer.name for peer in others if peer.committed)
@@ -182,7 +182,7 @@ def _proposer_step(
     """As the proposer: propose until all initial members have accepted, then commit."""
     members = tuple(InitialMember(peer.name, peer.peer_url) for peer in initial_members)
     proposal = own.accepted
-    if proposal is None or proposal.proposer != own.name or proposal.founders != members:
+    if proposal is None or proposal.proposer != own.name or proposal.members != members:
         return Propose(_next_round(own, others), members)
     missing = [peer.name for peer in initial_members if peer.accepted != proposal]
     if any(peer.name in missing and peer.round >= proposal.round for peer in initial_members):
@@ -198,7 +198,7 @@ def _next_round(own: MemberMetadata, others: Sequence[MemberMetadata]) -> int:
 
 
 def _contains(proposal: BootstrapProposal, machine: MemberMetadata) -> bool:
-    return InitialMember(machine.name, machine.peer_url) in proposal.founders
+    return InitialMember(machine.name, machine.peer_url) in proposal.members
 
 
 def _names(names: Sequence[str]) -> str:

@@ -78,7 +78,7 @@ class BackupRestorer:
         if order.backup:
             source = await self.source(await self.find(order.backup))
             proposal = BootstrapProposal(
-                round=0, proposer=only_member.name, founders=(only_member,), token=token
+                round=0, proposer=only_member.name, members=(only_member,), token=token
             )
             await self.restore(proposal, source)
         return InitialCluster(
@@ -121,7 +121,7 @@ class BackupRestorer:
             self._database(source.backup),
             restored,
             name=options.member.name,
-            initial_cluster={member.name: member.peer_url for member in proposal.founders},
+            initial_cluster={member.name: member.peer_url for member in proposal.members},
             token=proposal.token,
             peer_url=options.member.peer_url,
             raise_revision_by=source.raise_revision_by,

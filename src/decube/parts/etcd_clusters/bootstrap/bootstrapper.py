@@ -80,7 +80,9 @@ class Bootstrapper:
     def _next_step(self) -> BootstrapStep:
         """Return the next step. A pending restore order overrides the bootstrap protocol."""
         own, others = self._machines.metadata, self._machines.alive()
-        step = next_step(own, others, has_started_etcd=self._state_file.current.founded)
+        step = next_step(
+            own, others, has_started_etcd=self._state_file.current.started_with_proposal
+        )
         if isinstance(step, Join):
             return step
         if self._state_file.current.order_step != "done":
@@ -120,7 +122,10 @@ class Bootstrapper:
         if (state.joining != NO_MEMBER or not state.has_started) and self._disk.has_data:
             committed = state.accepted is not None
             self._state_file.update(
-                committed=committed, founded=committed, has_started=True, joining=NO_MEMBER
+                committed=committed,
+                started_with_proposal=committed,
+                has_started=True,
+                joining=NO_MEMBER,
             )
             self._machines.update(committed=committed)
 
@@ -131,7 +136,7 @@ class Bootstrapper:
             _log.warning("an incomplete data directory was set aside", path=str(moved))
         if self._state_file.current.has_started:
             self._state_file.update(
-                accepted=None, committed=False, founded=False, has_started=False
+                accepted=None, committed=False, started_with_proposal=False, has_started=False
             )
         state = self._state_file.current
         self._machines.update(
@@ -162,7 +167,9 @@ class Bootstrapper:
             case Join(urls):
                 result = await self._membership.join(urls)
                 if isinstance(result, InitialCluster):
-                    self._state_file.update(accepted=None, committed=False, founded=False)
+                    self._state_file.update(
+                        accepted=None, committed=False, started_with_proposal=False
+                    )
                     self._machines.update(accepted=None, committed=False)
                     return result
                 await self._wait(result)
@@ -176,11 +183,11 @@ class Bootstrapper:
             self._state_file.update(accepted=None, committed=False)
             self._machines.update(accepted=None, committed=False)
             return None
-        members = {member.name: member.peer_url for member in proposal.founders}
+        members = {member.name: member.peer_url for member in proposal.members}
         _log.info("bootstraps a cluster", members=", ".join(members))
         if proposal.source is not None:
             await self._restorer.restore(proposal, proposal.source)
-        self._state_file.update(committed=True, founded=True)
+        self._state_file.update(committed=True, started_with_proposal=True)
         self._machines.update(committed=True)
         return InitialCluster(members=members, state="new", token=proposal.token)
 
@@ -203,7 +210,7 @@ class Bootstrapper:
         proposal = BootstrapProposal(
             round=round_number,
             proposer=self._options.member.name,
-            founders=members,
+            members=members,
             token=new_token(),
             source=source,
         )

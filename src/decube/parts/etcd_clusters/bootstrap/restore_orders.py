@@ -76,7 +76,7 @@ class RestoreOrders:
             joining=NO_MEMBER,
             accepted=None,
             committed=False,
-            founded=False,
+            started_with_proposal=False,
             has_started=False,
         )
 

@@ -139,7 +139,7 @@ class InstanceLookup:
             raise Invalid(f"{setting} is missing, and AWS_EC2_METADATA_DISABLED is set")
         if value := InstanceMetadata(self._session).read(path):
             return value
-        raise Unavailable(f"EC2's metadata service does not answer: outside of EC2, set {setting}")
+        raise Unavailable(f"EC2's metadata service does not respond: outside of EC2, set {setting}")
 
 
 class InstanceMetadata(IMDSFetcher):  # type: ignore[misc]  # botocore has no types

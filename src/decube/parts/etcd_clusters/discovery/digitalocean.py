@@ -155,13 +155,13 @@ class TaggedDroplets:
 
     def _error_from(self, response: HTTPResponse) -> Invalid | Unavailable:
         if response.status == _UNAUTHORIZED:
-            return Invalid("DigitalOcean refuses the access token", field="discovery.token")
+            return Invalid("DigitalOcean rejects the access token", field="discovery.token")
         if response.status == _TOO_MANY_REQUESTS:
             seconds = response.headers.get("retry-after", "")
             pause_s = float(seconds) if seconds.isdecimal() else _PAUSE_S
             self._limited_until_s = self._clock.monotonic_s() + pause_s
             return _rate_limited(pause_s)
-        return Unavailable(f"DigitalOcean answers {response.status} {response.reason}")
+        return Unavailable(f"DigitalOcean responds with {response.status} {response.reason}")
 
 
 def _rate_limited(pause_s: float) -> Unavailable:

@@ -101,4 +101,4 @@ async def _find_with_timeout(provider: Discovery) -> tuple[str, ...]:
         async with asyncio.timeout(FIND_S_MAX):
             return await provider.find()
     except TimeoutError as error:
-        raise Unavailable(f"discovery found no answer within {FIND_S_MAX:.0f} s") from error
+        raise Unavailable(f"discovery got no response within {FIND_S_MAX:.0f} s") from error

@@ -127,7 +127,7 @@ def decode(url: str, content: bytes, response_type: type[Result]) -> Result:
     try:
         return msgspec.json.decode(content, type=response_type, strict=False)
     except msgspec.DecodeError as error:
-        raise Unavailable(f"{url} did not answer like an etcd member: {error}") from error
+        raise Unavailable(f"{url} did not respond like an etcd member: {error}") from error
 
 
 def error_from_http(url: str, status: int, content: bytes) -> DecubeError:
@@ -135,7 +135,7 @@ def error_from_http(url: str, status: int, content: bytes) -> DecubeError:
     try:
         return error_from_status(url, msgspec.json.decode(content, type=GatewayError, strict=False))
     except msgspec.DecodeError:
-        return Unavailable(f"{url} answered with HTTP status {status}")
+        return Unavailable(f"{url} responded with HTTP status {status}")
 
 
 def error_from_status(url: str, error: GatewayError) -> DecubeError:

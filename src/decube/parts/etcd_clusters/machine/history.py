@@ -55,7 +55,7 @@ class EventHistory:
             )
 
     async def read(self) -> Sequence[HistoryEvent]:
-        """Return the history, oldest first."""
+        """Return the cluster's events, oldest first."""
         response = await self._keys.get(_EVENTS, _END, limit=2 * EVENTS_MAX)
         return [msgspec.json.decode(row.value, type=HistoryEvent) for row in response.kvs]
 

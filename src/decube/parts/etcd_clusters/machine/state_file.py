@@ -38,7 +38,7 @@ class ManagerState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     accepted: BootstrapProposal | None = None
     committed: bool = False
     # Whether etcd was started with that proposal.
-    founded: bool = False
+    started_with_proposal: bool = msgspec.field(default=False, name="founded")
     # Whether etcd has created data since this machine bootstrapped or joined its cluster.
     has_started: bool = False
     # The member that this machine's data belongs to.

@@ -72,7 +72,7 @@ def plan_removal(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     if responding < quorum(len(remaining)):
         return KeepMembers(
             f"{decision.member.name} cannot be removed: {responding} of {len(remaining)} other "
-            "members answer, and a majority must"
+            "members respond, and a majority must"
         )
     if inputs.cool_down_s > 0 and not is_too_large:
         return KeepMembers(f"{decision.member.name} is removed in {inputs.cool_down_s:.0f} s")
@@ -89,7 +89,7 @@ def _plan_for_dead(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     worst = suspects[0]
     if worst.dead_s < inputs.dead_after_s:
         left_s = inputs.dead_after_s - worst.dead_s
-        return KeepMembers(f"{worst.name} does not answer, and counts as dead in {left_s:.0f} s")
+        return KeepMembers(f"{worst.name} does not respond, and counts as dead in {left_s:.0f} s")
     dead = [member for member in suspects if member.dead_s >= inputs.dead_after_s]
     summary = f"{worst.name} has been dead for {worst.dead_s:.0f} s"
     if inputs.spares:

@@ -90,7 +90,7 @@ class Gossip:
         _call(self._native.join, list(addresses))
 
     def peers(self) -> tuple[GossipPeer, ...]:
-        """Return the other members. Dead and left ones are listed for a day."""
+        """Return the other gossip members. Dead and departed ones stay listed for a day."""
         return tuple(GossipPeer(*peer) for peer in _call(self._native.peers))
 
     async def wait_for_change(self, within_s: float) -> None:

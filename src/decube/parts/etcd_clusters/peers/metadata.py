@@ -43,7 +43,7 @@ class BootstrapProposal(msgspec.Struct, frozen=True, kw_only=True):
 
     round: int
     proposer: str
-    founders: tuple[InitialMember, ...]
+    members: tuple[InitialMember, ...] = msgspec.field(name="founders")
     token: str
     source: RestoreSource | None = None
 

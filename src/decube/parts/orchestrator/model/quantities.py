@@ -1,7 +1,8 @@
-"""Quantities such as `500m`, `1.5Gi` or `2e3`, in Kubernetes' canonical form.
+"""Parses and formats quantities such as `500m`, `1.5Gi` or `2e3`, like `resource.Quantity`.
 
-A quantity is exact to a billionth; smaller parts are rounded up. The canonical form has no fraction
-and the highest suffix of its own family: `0.5` is `500m`, `1024Mi` is `1Gi`, and `1000` is `1k`.
+A quantity is exact to a billionth; smaller fractions are rounded up. The canonical form has no
+fraction and the largest suffix of its format: `0.5` is `500m`, `1024Mi` is `1Gi`, and `1000` is
+`1k`.
 """
 
 from __future__ import annotations
@@ -28,27 +29,27 @@ _DECIMAL: Final = {
 }
 _DECIMAL_SUFFIXES: Final = {exponent: suffix for suffix, exponent in _DECIMAL.items()}
 _BINARY: Final = ("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
-_FORM: Final = re.compile(
-    r"(?P<sign>[+-]?)(?P<whole>[0-9]*)(?:\.(?P<part>[0-9]*))?"
+_QUANTITY_PATTERN: Final = re.compile(
+    r"(?P<sign>[+-]?)(?P<whole>[0-9]*)(?:\.(?P<fraction>[0-9]*))?"
     r"(?:(?P<suffix>[numkMGTPE]|[KMGTPE]i)|[eE](?P<exponent>[+-]?[0-9]{1,4}))?"
 )
 Family = Literal["decimal", "binary", "exponent"]
 
 
 class Quantity(NamedTuple):
-    """A number of billionths, and how it is written."""
+    """A resource quantity in billionths of its unit, and the format (`family`) of its suffix."""
 
     nano: int
     family: Family = "decimal"
 
     @property
     def value(self) -> int:
-        """The number, rounded up."""
+        """The quantity in whole units, rounded up, like `Quantity.Value`."""
         return -(-self.nano // _NANO)
 
     @property
     def milli(self) -> int:
-        """The number of thousandths, rounded up."""
+        """The quantity in thousandths, rounded up, like `Quantity.MilliValue`."""
         return -(-self.nano // 10**6)
 
     def __str__(self) -> str:
@@ -69,31 +70,31 @@ class Quantity(NamedTuple):
 
 
 @lru_cache(maxsize=4096)
-def parse_quantity(text: str) -> Quantity:
-    """Read a quantity. Raises `ValueError`."""
-    found = _FORM.fullmatch(text)
-    if found is None or not (found["whole"] or found["part"]):
+def parse_quantity(quantity: str) -> Quantity:
+    """Parse a quantity, like `resource.ParseQuantity`. Raises `ValueError`."""
+    match = _QUANTITY_PATTERN.fullmatch(quantity)
+    if match is None or not (match["whole"] or match["fraction"]):
         raise ValueError(
             "quantities must match the regular expression "
             "'^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
         )
-    part, suffix = found["part"] or "", found["suffix"] or ""
+    fraction, suffix = match["fraction"] or "", match["suffix"] or ""
     family: Family = "decimal"
-    scale, exponent = 1, 9 - len(part)
-    if found["exponent"] is not None:
-        family, exponent = "exponent", exponent + int(found["exponent"])
+    scale, exponent = 1, 9 - len(fraction)
+    if match["exponent"] is not None:
+        family, exponent = "exponent", exponent + int(match["exponent"])
     elif suffix.endswith("i"):
         family, scale = "binary", 1024 ** _BINARY.index(suffix)
     else:
         exponent += _DECIMAL[suffix]
-    number = int(f"{found['whole']}{part}") * scale
+    number = int(f"{match['whole']}{fraction}") * scale
     nano = number * 10**exponent if exponent >= 0 else -(-number // 10**-exponent)
     if len(f"{number}") > _EXACT_DIGITS:
         nano = min(nano, _MAX)
-    return Quantity(-nano if found["sign"] == "-" else nano, family)
+    return Quantity(-nano if match["sign"] == "-" else nano, family)
 
 
 @lru_cache(maxsize=4096)
-def canonical(text: str) -> str:
+def canonical(quantity: str) -> str:
     """Return the canonical form of a quantity. Raises `ValueError`."""
-    return str(parse_quantity(text))
+    return str(parse_quantity(quantity))

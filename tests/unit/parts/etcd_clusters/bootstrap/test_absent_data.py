@@ -74,10 +74,10 @@ class DividedMachine:
         ):
             return
         match step:
-            case Propose(number, founders):
+            case Propose(number, members):
                 token = f"{self.metadata.name}-{number}"
                 proposed = BootstrapProposal(
-                    round=number, proposer=self.metadata.name, founders=founders, token=token
+                    round=number, proposer=self.metadata.name, members=members, token=token
                 )
                 self._update(round=number, accepted=proposed, committed=False)
             case Accept(proposal):

@@ -34,11 +34,11 @@ class SimulatedMachine:
     def step(self) -> str:
         step = next_step(self.card, list(self.seen.values()))
         match step:
-            case Propose(number, founders):
+            case Propose(number, members):
                 proposal = BootstrapProposal(
                     round=number,
                     proposer=self.card.name,
-                    founders=founders,
+                    members=members,
                     token=f"{self.card.name}-{number}",
                 )
                 self._accept(proposal)
@@ -79,7 +79,7 @@ def test_machines_bootstrap_one_cluster(size: int) -> None:
     settle(machines)
     (proposal,) = {machine.bootstrapped for machine in machines}
     assert proposal is not None
-    assert len(proposal.founders) == size
+    assert len(proposal.members) == size
 
 
 @pytest.mark.parametrize("size", [3, 5])
@@ -142,7 +142,7 @@ def test_data_that_is_not_served_prevents_a_new_cluster() -> None:
     machines = [SimulatedMachine(f"m{number}", 3) for number in range(3)]
     machines[2].card = msgspec.structs.replace(machines[2].card, phase="stopped", has_data=True)
     exchange(machines)
-    assert machines[0].step() == "m2 has data, but etcd does not answer there"
+    assert machines[0].step() == "m2 has data, but etcd does not respond there"
 
 
 def test_different_sizes_are_reported() -> None:
@@ -157,7 +157,7 @@ def test_there_is_never_a_second_cluster(size: int) -> None:
     """Cards are late, lost and seen by some machines only; managers restart at any moment."""
     for seed in range(300 * EFFORT):
         draw = random.Random(seed)  # noqa: S311 - no secret
-        # One spare machine: two proposals can have different founders.
+        # One spare machine: two proposals can have different members.
         machines = [SimulatedMachine(f"m{number}", size) for number in range(size + 1)]
         for _ in range(400):
             machine = draw.choice(machines)

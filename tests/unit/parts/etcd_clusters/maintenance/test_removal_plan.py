@@ -53,7 +53,7 @@ def test_a_healthy_cluster_needs_nothing() -> None:
         ((0, 0, 0, 400, 300), 0, "m4"),
         ((0, 0, 0, 0, 300), 0, "m5 has been dead"),
         ((0, 0, 0, 0, 300), 1, "m5"),
-        ((0, 300, 300), 1, "m2 cannot be removed: 1 of 2 other members answer"),
+        ((0, 300, 300), 1, "m2 cannot be removed: 1 of 2 other members respond"),
     ],
 )
 def test_dead_members(dead_s: tuple[float, ...], spares: int, expected: str) -> None:
