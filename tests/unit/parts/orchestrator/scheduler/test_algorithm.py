@@ -105,3 +105,13 @@ def test_preemption_says_why_it_does_not_help() -> None:
         "0/2 nodes are available: 2 Insufficient cpu. preemption: 0/2 nodes are available: "
         "2 Preemption is not helpful for scheduling."
     )
+
+
+def test_a_bound_pod_can_request_a_resource_that_no_node_has() -> None:
+    """Counting it raised an `IndexError`, which left its other requests half counted."""
+    cluster = Cluster(1)
+    container = {"resources": {"requests": {"example.com/gpu": "1", "cpu": "2"}}}
+    pod = msgspec.convert({"spec": {"containers": [container]}}, Pod)
+    cluster.cache.add_pod(("", "a"), AssignedPod(PodInfoCache().get(pod), "node-0"))
+    (failure,) = cluster.algorithm.schedule_one(cluster.pod("b")).failures
+    assert "1 Insufficient cpu" in failure.message

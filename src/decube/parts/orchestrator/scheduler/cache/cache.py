@@ -120,7 +120,8 @@ class SchedulerCache:
         info, nodes = pod.info, self.nodes
         row = nodes.row_of(pod.node)
         for name, amount in info.requests.items():
-            nodes.requested[row, nodes.column_of(name)] += delta * amount
+            column = nodes.column_of(name)  # This can replace `nodes.requested`.
+            nodes.requested[row, column] += delta * amount
         nodes.non_zero_requested[row] += [delta * amount for amount in info.non_zero_requests]
         self.pod_counts.update(info, row, delta)
         for claim in info.claims:
