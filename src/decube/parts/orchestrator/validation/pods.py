@@ -15,7 +15,11 @@ from decube.parts.orchestrator.model.api import (
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import Object
-from decube.parts.orchestrator.model.resource_lists import qos_class
+from decube.parts.orchestrator.model.resource_lists import (
+    format_resources,
+    pod_level_requests,
+    qos_class,
+)
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.decoding import decode_object, strict_decoding_error
@@ -73,6 +77,12 @@ def default_pod(pod: Pod) -> None:
     spec.setdefault("enableServiceLinks", True)
     default_pod_spec(spec)
     _default_pod_ips(pod.get("status", {}))
+
+
+def default_pod_level_requests(spec: PodSpec) -> None:
+    """Default the pod-level requests if there are pod-level limits, like `defaultPodRequests`."""
+    if spec.get("resources", {}).get("limits"):
+        spec["resources"]["requests"] = format_resources(pod_level_requests(spec))
 
 
 def prepare_pod_for_create(pod: Pod) -> None:

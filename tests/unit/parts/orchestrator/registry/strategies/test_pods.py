@@ -107,3 +107,19 @@ def test_a_template_is_checked_with_its_place() -> None:
     default_pod_spec(template["spec"])
     validate_pod_template(template, "spec.template", causes)
     assert [cause.field for cause in causes] == ["spec.template.spec.containers[0].name"]
+
+
+def test_a_pod_level_limit_defaults_the_request_to_that_of_the_containers() -> None:
+    """The request stayed unset, so clients could not see what the scheduler counts."""
+    limits = {"cpu": "2", "memory": "1Gi"}
+    container = {"name": "main", "image": "a", "resources": {"requests": {"cpu": "100m"}}}
+    created = pod(resources={"limits": limits}, containers=[container])
+    assert created["spec"]["resources"]["requests"] == {"cpu": "100m", "memory": "1Gi"}
+    assert causes_of_change(created, resources={"limits": limits}) == []
+    assert causes_of_change(created, resources={"limits": {"cpu": "3"}}) == ["spec"]
+
+
+def test_a_pod_stored_without_pod_level_requests_can_be_updated() -> None:
+    stored = pod(resources={"limits": {"cpu": "2"}})
+    stored["spec"]["resources"].pop("requests", None)
+    assert causes_of_change(stored, activeDeadlineSeconds=5) == []

@@ -17,6 +17,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 from decube.parts.orchestrator.validation.pods import (
     add_default_tolerations,
     default_pod,
+    default_pod_level_requests,
     prepare_pod_for_create,
     validate_ephemeral_containers_update,
     validate_pod,
@@ -42,6 +43,8 @@ class PodStrategy(CoreStrategy[Pod]):
 
     def prepare_for_create(self, pod: Pod) -> None:
         """Set the initial status, and the fields that the API server adds to the spec."""
+        # Only now, because mutating admission can add containers and their requests.
+        default_pod_level_requests(pod["spec"])
         prepare_pod_for_create(pod)
 
     def prepare_for_update(self, pod: Pod, old: Pod) -> None:
@@ -51,6 +54,9 @@ class PodStrategy(CoreStrategy[Pod]):
             self._strip_record_defaults(pod, old)
             return
         add_default_tolerations(pod["spec"])
+        # Pods stored by earlier releases lack the default, and their spec is immutable.
+        if pod["spec"].get("resources") != old["spec"].get("resources"):
+            default_pod_level_requests(pod["spec"])
         default_fields(pod["spec"], old["spec"], "priority", "preemptionPolicy")
 
     def prepare_for_subresource_update(self, pod: Pod, old: Pod, subresource: str) -> None:
