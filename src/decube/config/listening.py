@@ -25,14 +25,14 @@ _KEYS: Final[Mapping[ListenerName, str]] = {
 }
 
 
-class Wanted(NamedTuple):
+class ConfiguredAddress(NamedTuple):
     """A configured address, and its key."""
 
     key: str
     address: Address
 
 
-def wanted_addresses(settings: Settings) -> Mapping[ListenerName, Wanted]:
+def configured_addresses(settings: Settings) -> Mapping[ListenerName, ConfiguredAddress]:
     """Return the addresses of the listeners that will be opened."""
     addresses: Mapping[ListenerName, Address] = {
         "rest": settings.api.rest.address,
@@ -47,7 +47,11 @@ def wanted_addresses(settings: Settings) -> Mapping[ListenerName, Wanted]:
         off.add("peer")
     if not settings.orchestrator.enabled:
         off.add("kubernetes")
-    return {name: Wanted(_KEYS[name], one) for name, one in addresses.items() if name not in off}
+    return {
+        name: ConfiguredAddress(_KEYS[name], one)
+        for name, one in addresses.items()
+        if name not in off
+    }
 
 
 def contradictions(settings: Settings) -> list[str]:
@@ -55,7 +59,7 @@ def contradictions(settings: Settings) -> list[str]:
     return [
         f"{other.key}: {other.address} is taken by {one.key} ({one.address}): each listener "
         "needs its own port"
-        for one, other in combinations(wanted_addresses(settings).values(), 2)
+        for one, other in combinations(configured_addresses(settings).values(), 2)
         if _collide(one.address, other.address)
     ]
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from decube.config.clusters import secures_members
 from decube.config.keys import keys, value_of
 from decube.config.listener_tls import tls_of
-from decube.config.listening import wanted_addresses
+from decube.config.listening import configured_addresses
 from decube.kit.addresses import parse_address
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ def _without_effect(loaded: Loaded) -> Iterator[Warned]:
 def _exposed(settings: Settings, *, is_access_controlled: bool) -> Iterator[Warned]:
     """Find listeners that other machines reach, and that do not check their clients."""
     unchecked, unencrypted = {}, {}
-    for name, (key, address) in wanted_addresses(settings).items():
+    for name, (key, address) in configured_addresses(settings).items():
         if name in ("peer", "kubernetes") or (name == "etcd" and secures_members(settings)):
             continue  # they authenticate all clients
         tls = tls_of(settings, name)

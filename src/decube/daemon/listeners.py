@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.config.auth_token import parse_auth_token
 from decube.config.keys import keys
-from decube.config.listening import wanted_addresses
+from decube.config.listening import configured_addresses
 from decube.daemon.certificates import certificate_failure, core_tls
 from decube.daemon.node_state import with_scheme
 from decube.kit.addresses import Address, parse_address
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.config.listener_tls import ListenerName
-    from decube.config.listening import Wanted
+    from decube.config.listening import ConfiguredAddress
     from decube.config.settings import Settings
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class Listeners:
         self._data_directory = data_directory
         self._node = node
         self._certificates = certificates
-        self._configured = wanted_addresses(settings)
+        self._configured = configured_addresses(settings)
         self._drains: dict[ListenerName, Drain] = {}
         self._owner_file = data_directory.absolute() / OWNER_TOKEN_FILE
         self._owner_token = secrets.token_urlsafe(32)
@@ -282,13 +282,13 @@ async def resolve_free_address(address: Address) -> Address:
 
 def check_listeners(settings: Settings) -> None:
     """Verify that every configured address can be bound. Raises `StartFailure`."""
-    for name, configured in wanted_addresses(settings).items():
+    for name, configured in configured_addresses(settings).items():
         with translate_listen_errors(name, configured):
             _probe_bind(_resolve(configured.address))
 
 
 @contextlib.contextmanager
-def translate_listen_errors(name: ListenerName, configured: Wanted) -> Iterator[None]:
+def translate_listen_errors(name: ListenerName, configured: ConfiguredAddress) -> Iterator[None]:
     """Turn errors from opening a listener in the block into `StartFailure`."""
     try:
         yield
@@ -302,7 +302,9 @@ def translate_listen_errors(name: ListenerName, configured: Wanted) -> Iterator[
         raise _cannot_listen(name, configured, taken) from error
 
 
-def _cannot_listen(name: ListenerName, configured: Wanted, error: OSError) -> StartFailure:
+def _cannot_listen(
+    name: ListenerName, configured: ConfiguredAddress, error: OSError
+) -> StartFailure:
     """Return the error for a listener that cannot open, with the setting of its address."""
     key, address = configured
     prefix = f"the {_APIS[name]} API cannot listen on {address}"

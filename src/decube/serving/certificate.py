@@ -115,7 +115,7 @@ def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
         _validate_dates(tls.certificate, info, now)
     if not chain_info[0].serves:
         raise _invalid(
-            tls.certificate, "the certificate is not for servers: clients would refuse it"
+            tls.certificate, "the certificate is not for servers: clients would reject it"
         )
     ca_pem = None
     if tls.authorities is not None:

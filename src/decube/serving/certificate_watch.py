@@ -78,7 +78,7 @@ class CertificateWatch:
                 self._log_expiry(certificate)
             for reason, affected in errors.items():
                 _log.error(
-                    "the new certificate is refused, the old one stays",
+                    "the new certificate is rejected, the old one stays",
                     reason=reason,
                     listeners=affected,
                 )
@@ -135,7 +135,7 @@ class CertificateWatch:
             "listeners": self._listeners[certificate],
         }
         if expired:
-            _log.error("the certificate has expired: clients refuse it", **fields)
+            _log.error("the certificate has expired: clients reject it", **fields)
         else:
             _log.warning("the certificate expires soon", days_left=remaining.days, **fields)
 

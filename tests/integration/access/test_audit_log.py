@@ -122,7 +122,7 @@ def test_a_watch_has_an_entry_at_its_start_and_one_at_its_end(node: NodeProcess)
         assert json.loads(watched.readline())["type"] == "BOOKMARK"
         assert call(node, f"{PODS}/a", ada)[0] == 404
     _, started, read, ended = entries(node)
-    assert [one["event"] for one in (started, read, ended)] == [
+    assert [entry["event"] for entry in (started, read, ended)] == [
         "stream started",
         "request",
         "request",
@@ -145,7 +145,7 @@ def test_entries_name_what_was_created_and_granted(node: NodeProcess) -> None:
     lease = call(node, "/api/v1/leases", ada, {"holder": "a", "ttl_seconds": 60})[1]["lease"]["id"]
     call(node, "/api/v1/jobs", ada, {"name": "hello", "command": ["true"]})
     run = call(node, "/api/v1/runs", ada, {"job": "hello"})[1]["run"]["id"]
-    assert [(one["verb"], one["name"]) for one in entries(node)[1:]] == [
+    assert [(entry["verb"], entry["name"]) for entry in entries(node)[1:]] == [
         ("create", f"{token['info']['id']} user/bob"),
         ("create", "view user/bob"),
         ("delete", "view user/bob"),
@@ -186,8 +186,8 @@ def test_a_deletion_that_found_nothing_has_that_reason(tmp_path: Path) -> None:
             assert calls.DeletePod(stale, metadata=metadata).error_code == "conflict"
             for _ in range(2):
                 calls.DeletePod(pb.DeletePodRequest(name="b"), metadata=metadata)
-        deletions = [one for one in entries(node) if one["verb"] == "delete"]
-    reasons = [one.get("reason", "") for one in deletions]
+        deletions = [entry for entry in entries(node) if entry["verb"] == "delete"]
+    reasons = [entry.get("reason", "") for entry in deletions]
     assert reasons[:2] == ["", "it did not exist"]
     assert reasons[2]
     assert reasons[3:] == ["", "it did not exist"]

@@ -33,7 +33,7 @@ REFUSED = {401, 429}
 """The second one, if an address had many refusals."""
 
 
-class Answer(NamedTuple):
+class TimedResponse(NamedTuple):
     """The result of one request. Times are those of the wall clock."""
 
     began_s: float
@@ -52,7 +52,7 @@ class Caller:
             "127.0.0.1", node.ports["rest"], timeout=30, context=context
         )
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
-        self.answers: list[Answer] = []
+        self.responses: list[TimedResponse] = []
         self._ended = threading.Event()
 
     def call(self) -> int:
@@ -61,7 +61,7 @@ class Caller:
         self._connection.request("GET", "/api/v1/access/user", headers=self._headers)
         response = self._connection.getresponse()
         response.read()
-        self.answers.append(Answer(began_s, CLOCK.now().timestamp(), response.status))
+        self.responses.append(TimedResponse(began_s, CLOCK.now().timestamp(), response.status))
         return response.status
 
     @contextmanager
@@ -87,8 +87,8 @@ class Caller:
 
     def check(self, *, valid_until_s: float, refused_from_s: float) -> None:
         """Check that each request got the answer of its time."""
-        early = {each.status for each in self.answers if each.ended_s < valid_until_s}
-        late = {each.status for each in self.answers if each.began_s > refused_from_s}
+        early = {each.status for each in self.responses if each.ended_s < valid_until_s}
+        late = {each.status for each in self.responses if each.began_s > refused_from_s}
         assert early == {200}
         assert late <= REFUSED
         assert late
@@ -136,23 +136,23 @@ def test_changed_credentials_get_the_right_answer_at_once(tmp_path: Path) -> Non
             bob, eve = Caller(node, token["token"]), Caller(node, certificate=certificate)
             ada = Caller(node, issuer.token(CLOCK.now()))
             wait_until(lambda: ada.call() == 200, "the issuer's keys are known")
-            ada.answers.clear()
+            ada.responses.clear()
             with bob.running(), eve.running(), ada.running():
-                wait_until(lambda: len(bob.answers) > 10, "requests run")
+                wait_until(lambda: len(bob.responses) > 10, "requests run")
                 issuer.rotate()
                 with closing(Caller(node, issuer.token(CLOCK.now()))) as newer:
                     assert newer.call() == 200
                 revoking_s = CLOCK.now().timestamp()
                 admin("access", "tokens", "revoke", token["id"])
                 revoked_s = CLOCK.now().timestamp()
-                wait_until(lambda: bob.answers[-1].began_s > revoked_s, "requests follow")
-                wait_until(lambda: eve.answers[-1].began_s > expires_at_s, "requests follow")
+                wait_until(lambda: bob.responses[-1].began_s > revoked_s, "requests follow")
+                wait_until(lambda: eve.responses[-1].began_s > expires_at_s, "requests follow")
                 replacing_s = CLOCK.now().timestamp()
                 issuer.rotate(keep=False)
                 with closing(Caller(node, issuer.token(CLOCK.now()))) as newest:
                     assert newest.call() == 200
                 replaced_s = CLOCK.now().timestamp()
-                wait_until(lambda: ada.answers[-1].began_s > replaced_s, "requests follow")
+                wait_until(lambda: ada.responses[-1].began_s > replaced_s, "requests follow")
 
     bob.check(valid_until_s=revoking_s, refused_from_s=revoked_s)
     eve.check(valid_until_s=expires_at_s, refused_from_s=expires_at_s)

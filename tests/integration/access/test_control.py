@@ -174,5 +174,5 @@ def test_the_audit_log_names_refusals_by_the_handler(node: NodeProcess) -> None:
     assert (status, "impersonate" in refused["error"]["message"]) == (403, True)
     assert node.stop() == 0
     lines = (node.directory / "data" / "audit.log").read_text().splitlines()
-    entry = next(one for one in map(json.loads, lines) if one["user"] == "eve")
+    entry = next(logged for logged in map(json.loads, lines) if logged["user"] == "eve")
     assert (entry["result"], entry["reason"]) == ("refused", refused["error"]["message"])

@@ -40,9 +40,9 @@ def agree_on_leader(nodes: list[NodeProcess]) -> bool:
     """
     reported = [info(node) for node in nodes]
     leading = [
-        node.rest_address for node, one in zip(nodes, reported, strict=True) if one["is_leader"]
+        node.rest_address for node, info in zip(nodes, reported, strict=True) if info["is_leader"]
     ]
-    return [one["leader_addr"] for one in reported] == leading * len(nodes)
+    return [info["leader_addr"] for info in reported] == leading * len(nodes)
 
 
 def wait_until_they_agree(*nodes: NodeProcess) -> None:

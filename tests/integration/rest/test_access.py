@@ -33,10 +33,10 @@ async def test_a_wrong_role_is_refused_by_field(
     api: RestApi, role: dict[str, object], field: str
 ) -> None:
     """A label that is not a text caused an internal error."""
-    answer = await api.client.put(ROLE, json={**NAMES, **role})
-    assert answer.json()["error"]["details"]["field"].startswith(field.partition("[...]")[0])
-    refusal(answer, answer.status_code, "invalid")
-    assert answer.status_code in (400, 422)
+    response = await api.client.put(ROLE, json={**NAMES, **role})
+    assert response.json()["error"]["details"]["field"].startswith(field.partition("[...]")[0])
+    refusal(response, response.status_code, "invalid")
+    assert response.status_code in (400, 422)
     assert (await api.client.get(ROLE)).status_code == 404
 
 

@@ -27,8 +27,8 @@ JSON = {"Content-Type": "application/json"}
 async def test_malformed_json_is_refused_with_its_position(
     api: RestApi, body: bytes, line: int, column: int
 ) -> None:
-    answer = await api.client.post(PODS, content=body, headers=JSON)
-    error = refusal(answer, 400, "invalid")
+    response = await api.client.post(PODS, content=body, headers=JSON)
+    error = refusal(response, 400, "invalid")
     assert f"line {line}, column {column}" in error["message"]
     assert isinstance(error["details"]["position"], int)
 
@@ -42,16 +42,16 @@ async def test_malformed_json_is_refused_with_its_position(
     ],
 )
 async def test_a_repeated_key_is_refused_by_name(api: RestApi, body: bytes, name: str) -> None:
-    answer = await api.client.post(PODS, content=body, headers=JSON)
-    error = refusal(answer, 400, "invalid")
+    response = await api.client.post(PODS, content=body, headers=JSON)
+    error = refusal(response, 400, "invalid")
     assert error["message"] == f"'{name}' is given twice"
     assert error["details"]["field"] == name
     assert (await api.client.get(PODS)).json()["count"] == 0
 
 
 async def test_bytes_that_are_not_utf_8_are_refused(api: RestApi) -> None:
-    answer = await api.client.post(PODS, content=b'{"name":"\xff"}', headers=JSON)
-    assert "UTF-8" in refusal(answer, 400, "invalid")["message"]
+    response = await api.client.post(PODS, content=b'{"name":"\xff"}', headers=JSON)
+    assert "UTF-8" in refusal(response, 400, "invalid")["message"]
 
 
 @pytest.mark.parametrize(
@@ -84,11 +84,11 @@ async def test_the_error_for_an_unknown_field_suggests_a_known_one(
     api: RestApi, wrong: str, right: str
 ) -> None:
     await create(api, "a")
-    for answer in (
+    for response in (
         await api.client.post(PODS, json={"name": "b", wrong: "x"}),
         await api.client.put(f"{PODS}/a", json={wrong: "x"}),
     ):
-        error = refusal(answer, 422, "invalid")
+        error = refusal(response, 422, "invalid")
         assert error["details"]["field"] == wrong
         assert f"did you mean {right}?" in error["message"]
 
@@ -128,8 +128,8 @@ async def test_an_invalid_name_in_the_url_is_refused(api: RestApi) -> None:
 )
 async def test_another_media_type_is_refused(api: RestApi, media_type: str | None) -> None:
     headers = {} if media_type is None else {"Content-Type": media_type}
-    answer = await api.client.post(PODS, content=b'{"name":"a"}', headers=headers)
-    error = refusal(answer, 415, "unsupported_media_type")
+    response = await api.client.post(PODS, content=b'{"name":"a"}', headers=headers)
+    error = refusal(response, 415, "unsupported_media_type")
     assert "application/json" in error["message"]
 
 
@@ -155,9 +155,9 @@ async def test_a_body_in_a_recognizable_encoding_is_accepted(
     """A byte-order mark and files in UTF-16, both usual on Windows, were refused."""
     body = '{"name":"a","status":"gr\xfcn"}'.encode(encoding)
     headers = {"Content-Type": f"Application/JSON{parameters}"}
-    answer = await api.client.post(PODS, content=body, headers=headers)
-    assert answer.status_code == 201, answer.text
-    assert answer.json()["pod"]["status"] == "gr\xfcn"
+    response = await api.client.post(PODS, content=body, headers=headers)
+    assert response.status_code == 201, response.text
+    assert response.json()["pod"]["status"] == "gr\xfcn"
 
 
 @pytest.mark.parametrize(
@@ -172,9 +172,9 @@ async def test_a_body_in_a_recognizable_encoding_is_accepted(
 async def test_another_encoding_is_refused_with_the_cause(
     api: RestApi, headers: dict[str, str], status: int, text: str
 ) -> None:
-    answer = await api.client.post(PODS, content=b'{"name":"a"} ', headers=headers)
+    response = await api.client.post(PODS, content=b'{"name":"a"} ', headers=headers)
     code = {400: "invalid", 415: "unsupported_media_type"}[status]
-    assert text in refusal(answer, status, code)["message"]
+    assert text in refusal(response, status, code)["message"]
 
 
 async def test_the_error_for_a_name_mentions_surrounding_spaces(api: RestApi) -> None:
@@ -193,11 +193,11 @@ async def test_a_body_above_the_limit_in_chunks_is_refused(api: RestApi) -> None
         for _ in range(40):
             yield b"x" * 32_768
 
-    answer = await api.client.post(PODS, content=chunks(), headers=JSON)
-    refusal(answer, 413, "too_large")
+    response = await api.client.post(PODS, content=chunks(), headers=JSON)
+    refusal(response, 413, "too_large")
 
 
 async def test_a_deeply_nested_body_is_refused(api: RestApi) -> None:
     body = b'{"labels":' + b'{"a":' * 50_000
-    answer = await api.client.post(PODS, content=body, headers=JSON)
-    assert answer.status_code in {400, 422}
+    response = await api.client.post(PODS, content=body, headers=JSON)
+    assert response.status_code in {400, 422}

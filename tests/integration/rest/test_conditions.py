@@ -44,21 +44,21 @@ async def test_a_conditional_delete_happens_only_at_its_version(api: RestApi) ->
 
 async def test_if_match_of_any_version_is_no_condition(api: RestApi) -> None:
     await create(api, "a")
-    answer = await api.client.put(f"{PODS}/a", json={}, headers={"If-Match": "*"})
-    assert answer.status_code == 200
+    response = await api.client.put(f"{PODS}/a", json={}, headers={"If-Match": "*"})
+    assert response.status_code == 200
 
 
 @pytest.mark.parametrize("tag", ['"1', '"x"', '""', '"1" "2"', "1;2", ""])
 async def test_an_if_match_without_a_version_is_refused(api: RestApi, tag: str) -> None:
-    answer = await api.client.put(f"{PODS}/a", json={}, headers={"If-Match": tag})
-    assert refusal(answer, 400, "invalid")["details"]["field"] == "If-Match"
+    response = await api.client.put(f"{PODS}/a", json={}, headers={"If-Match": tag})
+    assert refusal(response, 400, "invalid")["details"]["field"] == "If-Match"
 
 
 async def test_two_versions_that_differ_are_refused(api: RestApi) -> None:
-    answer = await api.client.put(
+    response = await api.client.put(
         f"{PODS}/a", json={"resource_version": "1"}, headers={"If-Match": '"2"'}
     )
-    assert refusal(answer, 400, "invalid")["details"]["field"] == "resource_version"
+    assert refusal(response, 400, "invalid")["details"]["field"] == "resource_version"
 
 
 @pytest.mark.parametrize(
@@ -78,8 +78,8 @@ async def test_a_list_of_other_versions_prevents_a_write(api: RestApi) -> None:
     pod = await create(api, "a")
     other = {"If-Match": '"998", "999"'}
     for method in ("PUT", "DELETE"):
-        answer = await api.client.request(method, f"{PODS}/a", json={}, headers=other)
-        error = refusal(answer, 409, "conflict")
+        response = await api.client.request(method, f"{PODS}/a", json={}, headers=other)
+        error = refusal(response, 409, "conflict")
         assert error["details"]["resource_version"] == pod["resource_version"]
 
 
@@ -89,16 +89,16 @@ async def test_if_none_match_prevents_a_write(api: RestApi, method: str) -> None
     pod = await create(api, "a", status="old")
     version = pod["resource_version"]
     for tags in ("*", f'"{version}"', f'"1", W/"{version}"'):
-        answer = await api.client.request(
+        response = await api.client.request(
             method, f"{PODS}/a", json={"status": "new"}, headers={"If-None-Match": tags}
         )
-        error = refusal(answer, 412, "precondition_failed")
+        error = refusal(response, 412, "precondition_failed")
         assert error["details"]["resource_version"] == version
     assert (await api.client.get(f"{PODS}/a")).json()["pod"] == pod
-    answer = await api.client.request(
+    response = await api.client.request(
         method, f"{PODS}/a", json={"status": "new"}, headers={"If-None-Match": '"1"'}
     )
-    assert answer.status_code == 200
+    assert response.status_code == 200
 
 
 async def test_an_absent_pod_meets_if_none_match(api: RestApi) -> None:
@@ -119,7 +119,7 @@ async def test_concurrent_writes_all_check_if_none_match(api: RestApi) -> None:
             for number in range(8)
         )
     )
-    assert [answer.status_code for answer in answers] == [200] * 8
+    assert [response.status_code for response in answers] == [200] * 8
 
 
 async def test_a_read_of_a_known_version_has_no_body(api: RestApi) -> None:
@@ -128,10 +128,12 @@ async def test_a_read_of_a_known_version_has_no_body(api: RestApi) -> None:
     version = pod["resource_version"]
     for method in ("GET", "HEAD"):
         for tags in (f'"{version}"', f'W/"{version}"', f'"1", "{version}-gzip"', "*"):
-            answer = await api.client.request(method, f"{PODS}/a", headers={"If-None-Match": tags})
-            assert (answer.status_code, answer.content) == (304, b"")
-            assert answer.headers["etag"] == f'"{version}"'
-            assert "content-length" not in answer.headers
+            response = await api.client.request(
+                method, f"{PODS}/a", headers={"If-None-Match": tags}
+            )
+            assert (response.status_code, response.content) == (304, b"")
+            assert response.headers["etag"] == f'"{version}"'
+            assert "content-length" not in response.headers
         other = await api.client.request(method, f"{PODS}/a", headers={"If-None-Match": '"1"'})
         assert other.status_code == 200
 
@@ -151,13 +153,13 @@ async def test_a_condition_that_no_resource_can_meet_prevents_a_write(api: RestA
     created = await api.client.post("/api/v1/leases", json={"holder": "a"})
     path = f"/api/v1/leases/{created.json()['lease']['id']}"
     match, absent = {"If-Match": '"1"'}, {"If-None-Match": "*"}
-    for answer in (
+    for response in (
         await api.client.delete(path, headers=match),
         await api.client.post(f"{path}/renew", headers=match),
         await api.client.delete(path, headers=absent),
         await api.client.post(PODS, json={"name": "a"}, headers=match),
     ):
-        refusal(answer, 412, "precondition_failed")
+        refusal(response, 412, "precondition_failed")
     assert (await api.client.delete(path, headers={"If-Match": "*"})).json() == {"deleted": True}
 
 
@@ -165,5 +167,5 @@ async def test_a_condition_that_no_resource_can_meet_prevents_a_write(api: RestA
 async def test_a_malformed_condition_is_refused_by_name(api: RestApi, method: str) -> None:
     await create(api, "a")
     for field, value in (("If-Match", "x"), ("If-None-Match", "x"), ("If-None-Match", ",")):
-        answer = await api.client.request(method, f"{PODS}/a", json={}, headers={field: value})
-        assert refusal(answer, 400, "invalid")["details"]["field"] == field
+        response = await api.client.request(method, f"{PODS}/a", json={}, headers={field: value})
+        assert refusal(response, 400, "invalid")["details"]["field"] == field

@@ -109,13 +109,13 @@ async def test_a_direct_route_answers_like_the_framework(
         given = {"method": "POST", "url": f"/{kind}/Ann%20B/greet", **request_}
         if callable(given.get("content")):
             given["content"] = given["content"]()
-        answer = await client.request(**given)
+        response = await client.request(**given)
         headers = {
             name: value
-            for name, value in answer.headers.items()
+            for name, value in response.headers.items()
             if name not in ("date", "x-request-id")
         }
-        answers.append((answer.status_code, headers, answer.content))
+        answers.append((response.status_code, headers, response.content))
     assert answers[0] == answers[1]
     assert answers[0][0] == status
 

@@ -20,15 +20,15 @@ async def put(api: RestApi, *keys: bytes, value: bytes = b"x") -> None:
 
 
 async def listed(api: RestApi, **query: str | int) -> list[str]:
-    answer = await api.client.get(KEYS, params=query)
-    assert answer.status_code == 200, answer.text
-    return [one["key"] for one in answer.json()["keys"]]
+    response = await api.client.get(KEYS, params=query)
+    assert response.status_code == 200, response.text
+    return [entry["key"] for entry in response.json()["keys"]]
 
 
 async def test_pages_of_a_list_continue_at_one_revision(api: RestApi) -> None:
     await put(api, b"a", b"b/1", b"b/2", b"b/\xff", b"c")
     page = (await api.client.get(KEYS, params={"prefix": "b/", "limit": 2})).json()
-    assert [one["key"] for one in page["keys"]] == ["b/1", "b/2"]
+    assert [entry["key"] for entry in page["keys"]] == ["b/1", "b/2"]
     await put(api, b"b/3")
     rest = {"prefix": "b/", "continue": page["continue"], "revision": page["revision"]}
     assert await listed(api, **rest) == [r"b/\xff"]
@@ -47,13 +47,13 @@ async def test_the_servers_own_keys_are_hidden_from_strangers(api: RestApi) -> N
 
 
 async def test_earlier_versions_are_readable_until_a_compaction(api: RestApi) -> None:
-    one, two = [
+    entry, two = [
         (await api.client.put(KEY, params={"key": "a b"}, json={"value": text})).json()["key"]
         for text in ("one", "two")
     ]
     assert (two["version"], two["value"], two["size"]) == (2, "two", 3)
     before = {"key": "a b", "revision": two["mod_revision"] - 1}
-    assert (await api.client.get(KEY, params=before)).json()["key"] == one
+    assert (await api.client.get(KEY, params=before)).json()["key"] == entry
     await api.store.compact(two["mod_revision"])
     assert (await api.client.get(KEY, params=before)).status_code == 410
 

@@ -18,17 +18,17 @@ ABSENT = f"{LEASES}/lease-0000000000000043"
 
 
 async def create(api: RestApi, holder: str = "a", **fields: object) -> dict[str, Any]:
-    answer = await api.client.post(LEASES, json={"holder": holder, **fields})
-    assert answer.status_code == 201, answer.text
-    body = answer.json()
+    response = await api.client.post(LEASES, json={"holder": holder, **fields})
+    assert response.status_code == 201, response.text
+    body = response.json()
     assert body["success"] is True
     lease: dict[str, Any] = body["lease"]
     return lease
 
 
-def refusal(answer: httpx2.Response, status: int, code: str) -> dict[str, Any]:
-    assert answer.status_code == status, answer.text
-    error: dict[str, Any] = answer.json()["error"]
+def refusal(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
+    assert response.status_code == status, response.text
+    error: dict[str, Any] = response.json()["error"]
     assert error["code"] == code
     return error
 
@@ -41,7 +41,10 @@ async def test_the_released_example_works(api: RestApi) -> None:
     assert found["found"] is True
     assert found["lease"]["fencing_token"] == lease["fencing_token"]
     listed = (await api.client.get(LEASES)).json()
-    assert (listed["count"], [one["id"] for one in listed["leases"]]) == (1, [lease["id"]])
+    assert (listed["count"], [listed_lease["id"] for listed_lease in listed["leases"]]) == (
+        1,
+        [lease["id"]],
+    )
 
 
 async def test_an_empty_list_is_not_null(api: RestApi) -> None:
@@ -68,8 +71,8 @@ async def test_an_expired_lease_is_deleted_with_its_name(api: RestApi) -> None:
 
 async def test_the_error_for_a_held_name_has_its_holder_and_expiry(api: RestApi) -> None:
     held = await create(api, "a", name="leader", ttl_seconds=60)
-    answer = await api.client.post(LEASES, json={"holder": "b", "name": "leader"})
-    error = refusal(answer, 409, "already_exists")
+    response = await api.client.post(LEASES, json={"holder": "b", "name": "leader"})
+    error = refusal(response, 409, "already_exists")
     assert error["message"].startswith("lease name leader is held by a until 2")
     details = error["details"]
     assert (details["holder"], details["id"], details["name"]) == ("a", held["id"], "leader")
@@ -78,18 +81,18 @@ async def test_the_error_for_a_held_name_has_its_holder_and_expiry(api: RestApi)
 
 async def test_the_holder_of_a_name_gets_its_lease_again(api: RestApi) -> None:
     first = await create(api, "a", name="leader")
-    answer = await api.client.post(LEASES, json={"holder": "a", "name": "leader"})
-    assert answer.status_code == 200
-    again = answer.json()["lease"]
+    response = await api.client.post(LEASES, json={"holder": "a", "name": "leader"})
+    assert response.status_code == 200
+    again = response.json()["lease"]
     assert (again["id"], again["fencing_token"]) == (first["id"], first["fencing_token"])
 
 
 @pytest.mark.parametrize("sent", [{}, {"json": {}}, {"json": {"ttl_seconds": 0}}])
 async def test_a_renewal_without_a_ttl_keeps_it(api: RestApi, sent: dict[str, Any]) -> None:
     lease = await create(api, ttl_seconds=40)
-    answer = await api.client.post(f"{LEASES}/{lease['id']}/renew", **sent)
-    assert (answer.status_code, answer.json()["success"]) == (200, True)
-    assert answer.json()["lease"]["ttl_seconds"] == 40
+    response = await api.client.post(f"{LEASES}/{lease['id']}/renew", **sent)
+    assert (response.status_code, response.json()["success"]) == (200, True)
+    assert response.json()["lease"]["ttl_seconds"] == 40
 
 
 async def test_a_renewal_with_a_ttl_sets_it_and_keeps_the_id(api: RestApi) -> None:
@@ -108,10 +111,10 @@ async def test_lists_are_filtered_and_paged(api: RestApi) -> None:
     query = {"holder": "a", "limit": "2"}
     first = (await api.client.get(LEASES, params=query)).json()
     rest = await api.client.get(LEASES, params={**query, "continue": first["continue"]})
-    assert [one["id"] for one in first["leases"] + rest.json()["leases"]] == ids
+    assert [listed_lease["id"] for listed_lease in first["leases"] + rest.json()["leases"]] == ids
     assert rest.json()["continue"] == ""
     named = (await api.client.get(LEASES, params={"name": "leader"})).json()["leases"]
-    assert [one["holder"] for one in named] == ["b"]
+    assert [listed_lease["holder"] for listed_lease in named] == ["b"]
 
 
 @pytest.mark.parametrize(
@@ -138,8 +141,8 @@ async def test_the_error_for_an_invalid_lease_names_the_field(
 
 async def test_a_renewal_with_an_invalid_ttl_is_refused(api: RestApi) -> None:
     lease = await create(api)
-    answer = await api.client.post(f"{LEASES}/{lease['id']}/renew", json={"ttl_seconds": 1})
-    assert refusal(answer, 400, "invalid")["details"]["field"] == "ttl_seconds"
+    response = await api.client.post(f"{LEASES}/{lease['id']}/renew", json={"ttl_seconds": 1})
+    assert refusal(response, 400, "invalid")["details"]["field"] == "ttl_seconds"
 
 
 @pytest.mark.parametrize(("method", "path"), [("GET", ABSENT), ("POST", f"{ABSENT}/renew")])

@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
 
 async def test_health_contains_the_time_and_leadership(api: RestApi) -> None:
-    answer = await api.client.get("/health")
-    body = answer.json()
-    assert answer.status_code == 200
+    response = await api.client.get("/health")
+    body = response.json()
+    assert response.status_code == 200
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", body.pop("timestamp"))
     assert body == {"status": "healthy", "is_leader": True}
 
@@ -87,10 +87,10 @@ async def test_an_unknown_route_is_not_found(api: RestApi) -> None:
 
 
 async def test_the_error_for_an_unsupported_method_names_the_allowed_ones(api: RestApi) -> None:
-    answer = await api.client.patch(f"{PODS}/a")
-    error = refusal(answer, 405, "method_not_allowed")
+    response = await api.client.patch(f"{PODS}/a")
+    error = refusal(response, 405, "method_not_allowed")
     assert {"GET", "PUT", "DELETE"} <= set(error["details"]["allowed"])
-    assert set(answer.headers["allow"].split(", ")) == set(error["details"]["allowed"])
+    assert set(response.headers["allow"].split(", ")) == set(error["details"]["allowed"])
 
 
 async def test_options_names_every_method_of_a_path(api: RestApi) -> None:
@@ -101,10 +101,10 @@ async def test_options_names_every_method_of_a_path(api: RestApi) -> None:
         (f"{PODS}/a", "DELETE, GET, HEAD, PUT, OPTIONS"),
         ("/api/v1/leases/a/renew", "POST, OPTIONS"),
     ):
-        answer = await api.client.options(path)
-        assert (answer.status_code, answer.content) == (204, b"")
-        assert "content-length" not in answer.headers
-        assert set(answer.headers["allow"].split(", ")) == set(methods.split(", "))
+        response = await api.client.options(path)
+        assert (response.status_code, response.content) == (204, b"")
+        assert "content-length" not in response.headers
+        assert set(response.headers["allow"].split(", ")) == set(methods.split(", "))
 
 
 async def test_a_response_has_the_clients_request_id_or_a_new_one(api: RestApi) -> None:
@@ -116,8 +116,8 @@ async def test_a_response_has_the_clients_request_id_or_a_new_one(api: RestApi) 
 
 @pytest.mark.parametrize("sent", ["", "x" * 129, "a b", 'a"b', "ä".encode()])
 async def test_a_malformed_request_id_is_replaced(api: RestApi, sent: str | bytes) -> None:
-    answer = await api.client.get("/health", headers={"X-Request-ID": sent})
-    assert re.fullmatch(r"[0-9a-f]{24}", answer.headers["x-request-id"])
+    response = await api.client.get("/health", headers={"X-Request-ID": sent})
+    assert re.fullmatch(r"[0-9a-f]{24}", response.headers["x-request-id"])
 
 
 @pytest.mark.parametrize(
@@ -137,8 +137,8 @@ async def test_other_names_are_refused_on_loopback(api: RestApi, host: str) -> N
 async def test_an_allowed_host_is_accepted() -> None:
     options = RestOptions(listen=ANY_PORT, allowed_hosts=("decube.example",))
     async with rest_api(options) as api:
-        answer = await api.client.get("/health", headers={"Host": "decube.example:80"})
-        assert answer.status_code == 200
+        response = await api.client.get("/health", headers={"Host": "decube.example:80"})
+        assert response.status_code == 200
 
 
 @pytest.mark.parametrize(
@@ -164,10 +164,10 @@ async def test_the_index_is_a_page_for_browsers(
     headers = {} if accept is None else {"Accept": accept}
     if accept is None:
         del api.client.headers["Accept"]
-    answer = await api.client.get("/", headers=headers)
-    assert answer.status_code == 200
-    assert answer.headers["content-type"].startswith("text/html") == is_page
-    assert answer.headers["vary"] == "Accept"
+    response = await api.client.get("/", headers=headers)
+    assert response.status_code == 200
+    assert response.headers["content-type"].startswith("text/html") == is_page
+    assert response.headers["vary"] == "Accept"
 
 
 async def test_the_index_page_has_the_servers_name_and_links(api: RestApi) -> None:
@@ -223,8 +223,8 @@ async def test_the_docs_page_needs_no_other_site(api: RestApi) -> None:
 async def test_the_docs_page_has_the_files_of_the_build(api: RestApi) -> None:
     require("Swagger UI")
     for name in ASSETS:
-        answer = await api.client.get(f"/docs/{name}")
-        assert answer.content == (STATIC / name).read_bytes()
+        response = await api.client.get(f"/docs/{name}")
+        assert response.content == (STATIC / name).read_bytes()
     assert "swagger-ui-bundle.js" in (await api.client.get("/docs")).text
 
 

@@ -48,9 +48,9 @@ async def test_exactly_the_existing_routes_are_described(api: RestApi) -> None:
 
 
 async def test_every_reference_has_a_schema(api: RestApi) -> None:
-    answer = await api.client.get("/openapi.json")
-    schemas = answer.json()["components"]["schemas"]
-    references = set(re.findall(r'"\$ref":"([^"]*)"', answer.text))
+    response = await api.client.get("/openapi.json")
+    schemas = response.json()["components"]["schemas"]
+    references = set(re.findall(r'"\$ref":"([^"]*)"', response.text))
     assert references
     assert references <= {f"#/components/schemas/{name}" for name in schemas}
 
@@ -100,18 +100,18 @@ async def test_every_example_can_be_sent_unchanged(api: RestApi) -> None:
             if each["in"] == "query" and each.get("required")
         }
         body = operation["requestBody"]["content"]["application/json"]["example"]
-        answer = await api.client.request(
+        response = await api.client.request(
             method, path.format(**parameters), params=query, json=body
         )
         if refusal := REFUSALS.get(operation["operationId"]):
-            assert answer.status_code == refusal
+            assert response.status_code == refusal
             continue
-        if answer.status_code == HTTPStatus.CONFLICT:
+        if response.status_code == HTTPStatus.CONFLICT:
             # This one is only possible with access control.
-            assert answer.json()["error"]["details"]["reason"] == "access_off"
+            assert response.json()["error"]["details"]["reason"] == "access_off"
             continue
-        assert answer.status_code in {HTTPStatus.OK, HTTPStatus.CREATED}, answer.text
-        created = answer.json().get("lease") or answer.json().get("snapshot") or {}
+        assert response.status_code in {HTTPStatus.OK, HTTPStatus.CREATED}, response.text
+        created = response.json().get("lease") or response.json().get("snapshot") or {}
         ids.setdefault(path.split("/")[3], created.get("id", ""))
 
 

@@ -18,17 +18,17 @@ PODS = "/api/v1/pods"
 
 
 async def create(api: RestApi, name: str, **fields: object) -> dict[str, Any]:
-    answer = await api.client.post(PODS, json={"name": name, **fields})
-    assert answer.status_code == 201, answer.text
-    pod: dict[str, Any] = answer.json()["pod"]
+    response = await api.client.post(PODS, json={"name": name, **fields})
+    assert response.status_code == 201, response.text
+    pod: dict[str, Any] = response.json()["pod"]
     return pod
 
 
-def refusal(answer: httpx2.Response, status: int, code: str) -> dict[str, Any]:
+def refusal(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
     """Check that a response has the common shape of errors; return the error."""
-    assert answer.status_code == status, answer.text
-    assert answer.headers["content-type"] == "application/json"
-    body = answer.json()
+    assert response.status_code == status, response.text
+    assert response.headers["content-type"] == "application/json"
+    body = response.json()
     assert body.keys() == {"error"}
     error: dict[str, Any] = body["error"]
     assert error.keys() == {"code", "message", "details"}
@@ -81,27 +81,27 @@ async def test_a_deletion_returns_whether_the_pod_existed(api: RestApi) -> None:
 
 async def test_an_update_merges_known_fields(api: RestApi) -> None:
     before = await create(api, "a", status="new", node_name="n1", labels={"x": "1", "y": "2"})
-    answer = await api.client.put(f"{PODS}/a", json={"status": "running", "labels": {"z": "3"}})
-    assert answer.status_code == 200
-    pod = answer.json()["pod"]
-    assert answer.json() == {"pod": pod, "success": True}
+    response = await api.client.put(f"{PODS}/a", json={"status": "running", "labels": {"z": "3"}})
+    assert response.status_code == 200
+    pod = response.json()["pod"]
+    assert response.json() == {"pod": pod, "success": True}
     assert pod["status"] == "running"
     assert pod["node_name"] == "n1"
     assert pod["labels"] == {"z": "3"}
     assert pod["uid"] == before["uid"]
-    assert answer.headers["etag"] == f'"{pod["resource_version"]}"'
+    assert response.headers["etag"] == f'"{pod["resource_version"]}"'
 
 
 async def test_an_update_changes_only_the_pod_of_its_namespace(api: RestApi) -> None:
     await create(api, "a")
     await create(api, "a", namespace="team")
     for body in ({"status": "x"}, {"status": "x", "namespace": "team"}):
-        answer = await api.client.put(f"{PODS}/a", params={"namespace": "team"}, json=body)
-        assert answer.status_code == 200
-        assert answer.json()["pod"]["namespace"] == "team"
+        response = await api.client.put(f"{PODS}/a", params={"namespace": "team"}, json=body)
+        assert response.status_code == 200
+        assert response.json()["pod"]["namespace"] == "team"
     assert (await api.client.get(f"{PODS}/a")).json()["pod"]["status"] == ""
-    answer = await api.client.put(f"{PODS}/a", json={"namespace": ""})
-    assert answer.status_code == 200
+    response = await api.client.put(f"{PODS}/a", json={"namespace": ""})
+    assert response.status_code == 200
 
 
 async def test_a_pod_that_was_read_can_be_sent_back(api: RestApi) -> None:
@@ -114,13 +114,13 @@ async def test_a_pod_that_was_read_can_be_sent_back(api: RestApi) -> None:
 async def test_a_pod_keeps_its_name_and_namespace(api: RestApi) -> None:
     await create(api, "a")
     for field in ("name", "namespace"):
-        answer = await api.client.put(f"{PODS}/a", json={field: "other"})
-        assert refusal(answer, 400, "invalid")["details"]["field"] == field
+        response = await api.client.put(f"{PODS}/a", json={field: "other"})
+        assert refusal(response, 400, "invalid")["details"]["field"] == field
 
 
 async def test_a_new_pod_with_a_version_is_refused(api: RestApi) -> None:
-    answer = await api.client.post(PODS, json={"name": "a", "resource_version": "7"})
-    assert refusal(answer, 400, "invalid")["details"]["field"] == "resource_version"
+    response = await api.client.post(PODS, json={"name": "a", "resource_version": "7"})
+    assert refusal(response, 400, "invalid")["details"]["field"] == "resource_version"
 
 
 async def test_an_empty_list_is_not_null(api: RestApi) -> None:
@@ -210,8 +210,8 @@ async def test_usual_spellings_of_parameters_are_accepted(api: RestApi) -> None:
     await create(api, "a", namespace="team")
     for value in ("False", "no", " 0 ", "off"):
         query = {"watch": value, "namespace": " team ", "limit": "5 ", "consistency": "Strong"}
-        answer = await api.client.get(PODS, params=query)
-        assert answer.json()["count"] == 1, answer.text
+        response = await api.client.get(PODS, params=query)
+        assert response.json()["count"] == 1, response.text
     for value in ("True", "YES", "on"):
         refused = await api.client.get(PODS, params={"watch": value, "limit": "1"})
         assert "watch=true" in refusal(refused, 400, "invalid")["message"]
@@ -228,8 +228,8 @@ async def test_the_error_for_an_unknown_parameter_suggests_a_known_one(api: Rest
 
 
 async def test_a_repeated_parameter_is_refused(api: RestApi) -> None:
-    answer = await api.client.get(f"{PODS}?namespace=a&namespace=b")
-    assert "given twice" in refusal(answer, 400, "invalid")["message"]
+    response = await api.client.get(f"{PODS}?namespace=a&namespace=b")
+    assert "given twice" in refusal(response, 400, "invalid")["message"]
 
 
 async def test_concurrent_updates_all_succeed(api: RestApi) -> None:
@@ -237,8 +237,8 @@ async def test_concurrent_updates_all_succeed(api: RestApi) -> None:
     answers = await asyncio.gather(
         *(api.client.put(f"{PODS}/a", json={"status": str(n)}) for n in range(20))
     )
-    assert {answer.status_code for answer in answers} == {200}
-    versions = {answer.json()["pod"]["resource_version"] for answer in answers}
+    assert {response.status_code for response in answers} == {200}
+    versions = {response.json()["pod"]["resource_version"] for response in answers}
     assert len(versions) == 20
 
 
@@ -275,5 +275,5 @@ async def test_reads_accept_a_consistency(api: RestApi, consistency: str) -> Non
 
 @pytest.mark.parametrize("path", [PODS, f"{PODS}/a"])
 async def test_an_unknown_consistency_is_refused(api: RestApi, path: str) -> None:
-    answer = await api.client.get(path, params={"consistency": "eventual"})
-    assert refusal(answer, 400, "invalid")["details"]["field"] == "consistency"
+    response = await api.client.get(path, params={"consistency": "eventual"})
+    assert refusal(response, 400, "invalid")["details"]["field"] == "consistency"

@@ -20,6 +20,6 @@ async def test_a_server_without_a_role_has_the_role_none(api: RestApi) -> None:
 
 @pytest.mark.parametrize("command", ["promote", "demote"])
 async def test_a_server_without_a_role_cannot_change_it(api: RestApi, command: str) -> None:
-    answer = await api.client.post(f"{PATH}/{command}")
-    assert answer.status_code == 409
-    assert "replication.role" in answer.json()["error"]["message"]
+    response = await api.client.post(f"{PATH}/{command}")
+    assert response.status_code == 409
+    assert "replication.role" in response.json()["error"]["message"]

@@ -29,16 +29,16 @@ TAR = {"Content-Type": "application/x-tar"}
 
 
 async def created(api: RestApi, **body: object) -> dict[str, Any]:
-    answer = await api.client.post(SNAPSHOTS, json=body)
-    assert answer.status_code == 201, answer.text
-    assert answer.json()["success"] is True
-    snapshot: dict[str, Any] = answer.json()["snapshot"]
+    response = await api.client.post(SNAPSHOTS, json=body)
+    assert response.status_code == 201, response.text
+    assert response.json()["success"] is True
+    snapshot: dict[str, Any] = response.json()["snapshot"]
     return snapshot
 
 
-def refused(answer: httpx2.Response, status: int, code: str) -> dict[str, Any]:
-    assert answer.status_code == status, answer.text
-    error: dict[str, Any] = answer.json()["error"]
+def refused(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
+    assert response.status_code == status, response.text
+    error: dict[str, Any] = response.json()["error"]
     assert error["code"] == code
     return error
 
@@ -61,15 +61,15 @@ async def test_the_released_example_works(api: RestApi) -> None:
 
 
 async def test_a_creation_needs_no_body(api: RestApi) -> None:
-    answer = await api.client.post(SNAPSHOTS)
-    assert answer.status_code == 201
-    assert answer.json()["snapshot"]["name"].startswith("snapshot-")
+    response = await api.client.post(SNAPSHOTS)
+    assert response.status_code == 201
+    assert response.json()["snapshot"]["name"].startswith("snapshot-")
 
 
 async def test_a_creation_without_waiting_is_accepted_and_completes(api: RestApi) -> None:
-    answer = await api.client.post(f"{SNAPSHOTS}?wait=false", json={"name": "later"})
-    assert answer.status_code == 202
-    snapshot = answer.json()["snapshot"]
+    response = await api.client.post(f"{SNAPSHOTS}?wait=false", json={"name": "later"})
+    assert response.status_code == 202
+    snapshot = response.json()["snapshot"]
     assert snapshot["status"] == "creating"
     path = f"{SNAPSHOTS}/{snapshot['id']}"
     async with asyncio.timeout(WAIT_S_MAX):
@@ -109,8 +109,8 @@ async def test_an_absent_snapshot_is_not_found(api: RestApi) -> None:
     for path in ("verify", "restore"):
         refused(await api.client.post(f"{SNAPSHOTS}/{ABSENT}/{path}"), 404, "not_found")
     for name in (ABSENT, "x"):
-        answer = await api.client.delete(f"{SNAPSHOTS}/{name}")
-        assert answer.json() == {"deleted": False}
+        response = await api.client.delete(f"{SNAPSHOTS}/{name}")
+        assert response.json() == {"deleted": False}
 
 
 async def test_a_deleted_snapshot_is_not_found(api: RestApi) -> None:
@@ -138,8 +138,8 @@ async def test_invalid_names_metadata_and_parameters_are_refused(
 
 async def test_a_verification_returns_the_checked_sizes(api: RestApi) -> None:
     snapshot = await created(api)
-    answer = await api.client.post(f"{SNAPSHOTS}/{snapshot['id']}/verify")
-    assert answer.json() == {
+    response = await api.client.post(f"{SNAPSHOTS}/{snapshot['id']}/verify")
+    assert response.json() == {
         "id": snapshot["id"],
         "valid": True,
         "chunks_checked": 1,
@@ -168,9 +168,9 @@ async def test_a_downloaded_archive_can_be_uploaded(api: RestApi) -> None:
         "already_exists",
     )
     await api.client.delete(path)
-    answer = await api.client.put(f"{path}/archive", content=archive.content, headers=TAR)
-    assert answer.status_code == 201
-    assert answer.json()["snapshot"] == snapshot
+    response = await api.client.put(f"{path}/archive", content=archive.content, headers=TAR)
+    assert response.status_code == 201
+    assert response.json()["snapshot"] == snapshot
     assert (await api.client.post(f"{path}/verify")).json()["valid"] is True
 
 
@@ -198,8 +198,8 @@ async def test_an_archive_may_be_larger_than_other_bodies_and_take_longer() -> N
                 yield archive[start : start + (1 << 18)]
 
         headers = {**TAR, "Content-Length": str(len(archive))}
-        answer = await api.client.put(f"{path}/archive", content=dripping(), headers=headers)
-        assert answer.status_code == 201, answer.text
+        response = await api.client.put(f"{path}/archive", content=dripping(), headers=headers)
+        assert response.status_code == 201, response.text
 
 
 async def test_an_upload_that_stalls_times_out_and_leaves_nothing() -> None:
@@ -213,8 +213,8 @@ async def test_an_upload_that_stalls_times_out_and_leaves_nothing() -> None:
         head += f"Content-Type: application/x-tar\r\nContent-Length: {len(archive)}\r\n\r\n"
         writer.write(head.encode() + archive[:-2000])
         async with asyncio.timeout(WAIT_S_MAX):
-            answer = await reader.read()
-        assert answer.startswith(b"HTTP/1.1 408 ")
+            response = await reader.read()
+        assert response.startswith(b"HTTP/1.1 408 ")
         writer.close()
         assert (await api.client.get(SNAPSHOTS)).json()["count"] == 0
 
@@ -233,11 +233,11 @@ async def test_a_damaged_archive_is_refused_and_leaves_nothing(api: RestApi) -> 
         (b"no archive" * 100, 400, "invalid"),
         (json.dumps(snapshot).encode(), 400, "invalid"),
     ):
-        answer = await api.client.put(f"{path}/archive", content=content, headers=TAR)
-        refused(answer, status, code)
+        response = await api.client.put(f"{path}/archive", content=content, headers=TAR)
+        refused(response, status, code)
         refused(await api.client.get(path), 404, "not_found")
-    answer = await api.client.put(f"{SNAPSHOTS}/{ABSENT}/archive", content=whole, headers=TAR)
-    refused(answer, 400, "invalid")
+    response = await api.client.put(f"{SNAPSHOTS}/{ABSENT}/archive", content=whole, headers=TAR)
+    refused(response, 400, "invalid")
     refused(await api.client.put(f"{path}/archive", content=whole), 415, "unsupported_media_type")
     assert (await api.client.get(SNAPSHOTS)).json()["count"] == 0
 

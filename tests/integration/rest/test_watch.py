@@ -51,10 +51,10 @@ class Lines:
 @asynccontextmanager
 async def watch(api: RestApi, **params: str) -> AsyncIterator[Lines]:
     query = {"watch": "true", **params}
-    async with api.client.stream("GET", PODS, params=query) as answer:
-        assert answer.status_code == 200
-        assert answer.headers["content-type"] == "application/x-ndjson"
-        yield Lines(answer.aiter_lines())
+    async with api.client.stream("GET", PODS, params=query) as response:
+        assert response.status_code == 200
+        assert response.headers["content-type"] == "application/x-ndjson"
+        yield Lines(response.aiter_lines())
 
 
 async def test_a_watch_starts_with_existing_pods_and_a_bookmark(api: RestApi) -> None:
@@ -119,10 +119,10 @@ async def test_a_watch_from_a_compacted_version_is_refused(api: RestApi) -> None
     last = await create(api, "b")
     await create(api, "c")
     await api.store.compact(Revision(int(last["resource_version"]) + 1))
-    answer = await api.client.get(
+    response = await api.client.get(
         PODS, params={"watch": "true", "resource_version": first["resource_version"]}
     )
-    refusal(answer, 410, "compacted")
+    refusal(response, 410, "compacted")
 
 
 async def test_a_watch_contains_one_namespace_or_all(api: RestApi) -> None:
@@ -155,14 +155,14 @@ async def test_a_watch_ends_with_an_error_line_when_the_store_closes(api: RestAp
 
 async def test_a_closed_store_is_unavailable(api: RestApi) -> None:
     await api.store.close()
-    answer = await api.client.get(f"{PODS}/a")
-    refusal(answer, 503, "closed")
-    assert int(answer.headers["retry-after"]) >= 1
+    response = await api.client.get(f"{PODS}/a")
+    refusal(response, 503, "closed")
+    assert int(response.headers["retry-after"]) >= 1
     assert (await api.client.get("/health")).status_code == 200
 
 
 async def test_head_of_a_watch_returns_only_headers(api: RestApi) -> None:
-    answer = await api.client.head(PODS, params={"watch": "true"})
-    assert answer.status_code == 200
-    assert answer.headers["content-type"] == "application/x-ndjson"
+    response = await api.client.head(PODS, params={"watch": "true"})
+    assert response.status_code == 200
+    assert response.headers["content-type"] == "application/x-ndjson"
     assert (await api.client.head(PODS, params={"watch": "x"})).status_code == 400

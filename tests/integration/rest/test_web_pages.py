@@ -30,9 +30,9 @@ async def test_pages_of_configured_origins_may_call() -> None:
     async with rest_api(options) as api:
         origin = {"Origin": "https://page.example"}
         for path, status in ((PODS, 200), ("/none", 404)):
-            answer = await api.client.get(path, headers=origin)
-            assert answer.status_code == status
-            assert answer.headers["access-control-allow-origin"] == "https://page.example"
+            response = await api.client.get(path, headers=origin)
+            assert response.status_code == status
+            assert response.headers["access-control-allow-origin"] == "https://page.example"
         asked = await api.client.options(
             f"{PODS}/a",
             headers={
@@ -47,15 +47,15 @@ async def test_pages_of_configured_origins_may_call() -> None:
         assert "access-control-allow-origin" not in other.headers
         none = await api.client.get(PODS)
         # Otherwise a cache gives one origin the response to another.
-        for answered in (answer, asked, other, none):
+        for answered in (response, asked, other, none):
             assert answered.headers.get_list("vary") == ["Origin"]
 
 
 async def test_responses_are_equal_when_every_origin_is_allowed() -> None:
     async with rest_api(RestOptions(listen=ANY_PORT, cors_origins=("*",))) as api:
-        answer = await api.client.get(PODS, headers={"Origin": "https://page.example"})
-        assert answer.headers["access-control-allow-origin"] == "*"
-        assert "vary" not in answer.headers
+        response = await api.client.get(PODS, headers={"Origin": "https://page.example"})
+        assert response.headers["access-control-allow-origin"] == "*"
+        assert "vary" not in response.headers
 
 
 async def test_configured_headers_may_be_sent() -> None:
@@ -106,8 +106,8 @@ async def test_an_origin_with_a_wildcard_matches_only_its_own_names(
 ) -> None:
     options = RestOptions(listen=ANY_PORT, cors_origins=("https://*.page.example",))
     async with rest_api(options) as api:
-        answer = await api.client.get("/health", headers={"Origin": origin})
-        assert ("access-control-allow-origin" in answer.headers) == is_allowed
+        response = await api.client.get("/health", headers={"Origin": origin})
+        assert ("access-control-allow-origin" in response.headers) == is_allowed
 
 
 def preflight(method: str, headers: str = "") -> dict[str, str]:

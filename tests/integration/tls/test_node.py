@@ -156,7 +156,7 @@ def test_a_watch_continues_when_the_certificate_is_renewed(
         assert node.cli()("pods", "create", "after").returncode == 0
         assert watch.stdout.readline() == "pod/after\n"
     node.pair.key_file.write_text("not a key")
-    node.wait_until_written(node.log, "the new certificate is refused, the old one stays")
+    node.wait_until_written(node.log, "the new certificate is rejected, the old one stays")
     assert shown_by(node, node.rest_address) == "renewed"
 
 

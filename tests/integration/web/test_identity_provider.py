@@ -108,7 +108,7 @@ async def test_failed_sign_ins_say_why(tmp_path: Path) -> None:
             alert = page.get_by_role("alert")
             await begin.click()
             await page.get_by_role("link", name="Cancel").click()
-            assert "refused the sign-in: Ada said no" in await alert.inner_text()
+            assert "rejected the sign-in: Ada said no" in await alert.inner_text()
 
             await page.goto(f"{url}?code=of-a-stranger&state=guessed")
             assert "did not begin in this tab" in await alert.inner_text()

@@ -88,7 +88,9 @@ def test_the_audit_log_names_who_reads_a_secret(server: Orchestrator, decube: Cl
     def entries() -> set[tuple[str, str, str]]:
         lines = [json.loads(line) for line in log.read_text().splitlines()]
         return {
-            (one["user"], one["verb"], one["result"]) for one in lines if one.get("name") == "db"
+            (entry["user"], entry["verb"], entry["result"])
+            for entry in lines
+            if entry.get("name") == "db"
         }
 
     expected = {("ada", "get", "allowed"), ("system:anonymous", "get", "refused")}

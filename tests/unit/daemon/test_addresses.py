@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from decube.config.listening import Wanted
+from decube.config.listening import ConfiguredAddress
 from decube.daemon.listeners import resolve_free_address, translate_listen_errors
 from decube.daemon.node_state import advertised_address
 from decube.kit.addresses import Address
@@ -42,7 +42,7 @@ async def test_a_taken_port_is_reported_with_its_key() -> None:
         address = Address(*other.getsockname())
         with (
             pytest.raises(StartFailure) as caught,
-            translate_listen_errors("grpc", Wanted("api.grpc.address", address)),
+            translate_listen_errors("grpc", ConfiguredAddress("api.grpc.address", address)),
         ):
             await resolve_free_address(address)
     failure = caught.value
@@ -57,7 +57,7 @@ async def test_an_address_of_another_machine_has_its_own_error() -> None:
     address = Address("192.0.2.1", 0)
     with (
         pytest.raises(StartFailure, match="cannot assign requested address") as caught,
-        translate_listen_errors("rest", Wanted("api.rest.address", address)),
+        translate_listen_errors("rest", ConfiguredAddress("api.rest.address", address)),
     ):
         await resolve_free_address(address)
     assert caught.value.exit_code == ExitCode.CANNOT_LISTEN
@@ -65,7 +65,7 @@ async def test_an_address_of_another_machine_has_its_own_error() -> None:
 
 def test_the_port_of_a_hint_belongs_to_no_other_listener() -> None:
     """Instead of port 80 for etcd clients, the hint suggested the port of the REST API."""
-    wanted = Wanted("node.listen_address", Address("127.0.0.1", 80))
+    wanted = ConfiguredAddress("node.listen_address", Address("127.0.0.1", 80))
     with pytest.raises(StartFailure) as caught, translate_listen_errors("etcd", wanted):
         raise PermissionError(errno.EACCES, "Permission denied")
     assert "set node.listen_address to 127.0.0.1:2379, for" in str(caught.value.details["hint"])

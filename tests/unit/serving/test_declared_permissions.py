@@ -18,14 +18,14 @@ from decube.serving.rest.responses import Response
 from decube.serving.rest.routes import Description, RestRoutes
 
 
-async def answer() -> ASGIApp:
+async def response() -> ASGIApp:
     return Response(204, b"", ())
 
 
 def test_a_route_without_a_permission_is_refused() -> None:
     def create(**options: object) -> None:
         routes = RestRoutes(
-            handlers=[get("/new", **options)(answer)],  # type: ignore[arg-type]
+            handlers=[get("/new", **options)(response)],  # type: ignore[arg-type]
             description=Description(operations=(), types=()),
         )
         create_app([routes], RestOptions(listen=ANY_PORT), "0", RestAccess(Open()))
@@ -37,4 +37,4 @@ def test_a_route_without_a_permission_is_refused() -> None:
 
 def test_a_call_without_a_permission_is_refused() -> None:
     with pytest.raises(TypeError, match="permission"):
-        GrpcCall(run=answer)  # type: ignore[call-arg, arg-type]
+        GrpcCall(run=response)  # type: ignore[call-arg, arg-type]

@@ -39,10 +39,10 @@ def test_every_error_that_a_client_can_get_has_status_codes() -> None:
 
 
 def test_every_entry_has_a_valid_http_status_grpc_code_and_exit_code() -> None:
-    for kind, answer in ERROR_MAPPINGS.items():
-        assert HTTPStatus(answer.http_status) >= HTTPStatus.BAD_REQUEST, kind
-        assert answer.grpc_code in grpc.StatusCode.__members__, kind
-        assert 1 <= answer.exit_code < 126, kind
+    for kind, response in ERROR_MAPPINGS.items():
+        assert HTTPStatus(response.http_status) >= HTTPStatus.BAD_REQUEST, kind
+        assert response.grpc_code in grpc.StatusCode.__members__, kind
+        assert 1 <= response.exit_code < 126, kind
 
 
 def test_error_classes_have_different_codes() -> None:
@@ -51,6 +51,6 @@ def test_error_classes_have_different_codes() -> None:
 
 
 def test_a_subclass_has_the_status_codes_of_its_base_class() -> None:
-    for kind, answer in ERROR_MAPPINGS.items():
+    for kind, response in ERROR_MAPPINGS.items():
         below = type("Below", (kind,), {"__init__": Exception.__init__})
-        assert mapping_of(below("x")) == answer
+        assert mapping_of(below("x")) == response

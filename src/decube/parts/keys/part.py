@@ -1,4 +1,4 @@
-"""The keys part: REST routes to look at the store, and to change what other programs keep there."""
+"""The keys part: REST routes to read the store, and to write keys of other programs."""
 
 from __future__ import annotations
 

@@ -107,7 +107,7 @@ class OidcClient:
         try:
             return msgspec.json.decode(body, type=Tokens)
         except msgspec.DecodeError as error:
-            raise Unavailable(f"{self.name} answered without tokens: {error}") from error
+            raise Unavailable(f"{self.name} responded without tokens: {error}") from error
 
     def _secret(self) -> str:
         """Read the secret each time, so that it can change while the server runs."""
@@ -164,7 +164,7 @@ class OidcClient:
                     return response.read(_BYTES_MAX)
                 if form is not None and response.status in _OAUTH_ERROR_STATUSES:
                     raise self._rejected(response.read(_BYTES_MAX))
-                raise self._unreachable(f"it answers {response.status}")
+                raise self._unreachable(f"it responds with {response.status}")
         except (ssl.SSLError, ValueError) as error:
             raise self._unreachable(str(error)) from error
         except OSError as error:
@@ -182,4 +182,4 @@ class OidcClient:
         except msgspec.DecodeError:
             error = _OAuthError()
         reason = (error.error_description or error.error or "without a reason")[:_TEXT_LENGTH_MAX]
-        return Unauthenticated(f"{self.name} refused the sign-in: {reason}", hint="sign in again")
+        return Unauthenticated(f"{self.name} rejected the sign-in: {reason}", hint="sign in again")

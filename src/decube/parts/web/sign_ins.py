@@ -106,7 +106,7 @@ class SignIns:
             code_verifier=callback.verifier,
         )
         if not tokens.id_token:
-            raise Unauthenticated(f"{provider.name} answered without an ID token")
+            raise Unauthenticated(f"{provider.name} responded without an ID token")
         nonce = read_jwt(tokens.id_token).text_of("nonce")
         if not nonce or not hmac.compare_digest(nonce.encode(), callback.nonce.encode()):
             raise Unauthenticated(
@@ -140,7 +140,7 @@ class SignIns:
                 direction = "behind" if issued_s > now_s else "ahead of"
                 raise Unauthenticated(
                     f"the clock of this server is {abs(issued_s - now_s):.0f} s {direction} that "
-                    f"of {provider.name}, so its tokens are refused",
+                    f"of {provider.name}, so its tokens are rejected",
                     hint="an administrator corrects the clock",
                 ) from error
             raise

@@ -110,9 +110,9 @@ class WebSocket:
 
     async def close(self, code: int, reason: str = "") -> None:
         """Close the connection, and wait a moment for the client to do the same."""
-        text = reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore").encode()
+        encoded = reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore").encode()
         self._is_closing = True
-        await self._write(_frame(_CLOSE, code.to_bytes(2, "big") + text))
+        await self._write(_frame(_CLOSE, code.to_bytes(2, "big") + encoded))
         await asyncio.wait({self._reader}, timeout=_CLOSE_S_MAX)
         self._reader.cancel()
         abort_connection(self._scope)
@@ -201,9 +201,9 @@ def move_headers_from_subprotocols(headers: dict[bytes, bytes]) -> None:
     for protocol in offered if len(offered) > 1 else ():
         for prefix, (name, start) in header_by_prefix.items():
             if protocol.startswith(prefix):
-                text = protocol.removeprefix(prefix)
+                encoded = protocol.removeprefix(prefix)
                 with contextlib.suppress(ValueError):
-                    value = base64.urlsafe_b64decode(text + b"=" * (-len(text) % 4))
+                    value = base64.urlsafe_b64decode(encoded + b"=" * (-len(encoded) % 4))
                     headers[name] = start + value
                 offered = [remaining for remaining in offered if remaining is not protocol]
     if headers.get(_PROTOCOL):
@@ -246,8 +246,8 @@ def check_origin(origin: bytes | None, host: bytes, cors: Cors) -> None:
     """Raise `Denied` unless `Origin` is this server or allowed by CORS."""
     if origin is None or cors.allows(origin):
         return
-    text = origin.decode("latin-1")
-    if urlsplit(text).netloc.lower() != host.decode("latin-1").lower():
+    url = origin.decode("latin-1")
+    if urlsplit(url).netloc.lower() != host.decode("latin-1").lower():
         raise Denied(
-            f"web pages may not open this: origin {shown(text)} is not in api.rest.cors_origins"
+            f"web pages may not open this: origin {shown(url)} is not in api.rest.cors_origins"
         )

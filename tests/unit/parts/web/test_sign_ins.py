@@ -117,9 +117,9 @@ async def test_a_session_stands_for_the_token_of_the_provider(page: Page) -> Non
 @pytest.mark.parametrize(
     ("changed", "reason"),
     [
-        ({"verifier": "x" * 43}, "refused the sign-in: invalid_grant"),
+        ({"verifier": "x" * 43}, "rejected the sign-in: invalid_grant"),
         ({"nonce": "of another tab"}, "is for another sign-in"),
-        ({"code": "stolen"}, "refused the sign-in"),
+        ({"code": "stolen"}, "rejected the sign-in"),
     ],
 )
 async def test_a_code_is_worth_nothing_without_what_its_tab_keeps(

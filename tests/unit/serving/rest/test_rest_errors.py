@@ -20,11 +20,11 @@ from decube.store.limits import QUOTA, QUOTA_HINT
 
 
 def answer_to(error: Exception) -> tuple[int, dict[str, Any], dict[bytes, bytes]]:
-    answer = error_response(error, 1024, "request-1")
-    body = json.loads(answer.body)
+    response = error_response(error, 1024, "request-1")
+    body = json.loads(response.body)
     assert body.keys() == {"error"}
     assert body["error"].keys() == {"code", "message", "details"}
-    return answer.status, body["error"], dict(answer.headers)
+    return response.status, body["error"], dict(response.headers)
 
 
 def error_of(kind: type[DecubeError]) -> DecubeError:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from decube.access.guarded_mode import OwnerToken
 from decube.access.users import OWNER
 from decube.client.local_token import ensure_token
-from decube.config.listening import wanted_addresses
+from decube.config.listening import configured_addresses
 from decube.kit.errors import Denied, Unauthenticated
 from decube.serving.rest.access import set_user, user_of
 from decube.serving.rest.headers import headers_of
@@ -103,7 +103,7 @@ class LocalAccess:
 
 def exposure_of(settings: Settings) -> str:
     """Return how others than the users of this machine reach the server, "" if they do not."""
-    for key, address in wanted_addresses(settings).values():
+    for key, address in configured_addresses(settings).values():
         if not address.is_loopback:
             return f"other machines reach it ({key} is {address})"
     rest = settings.api.rest

@@ -73,7 +73,7 @@ def _log_alarm(old: str, new: str) -> str:
     """Log that an alarm was raised or disarmed; return the current one."""
     if new and new != old:
         _log.error(
-            "the store has reached etcd.quota_backend_bytes: writes that need room are refused",
+            "the store has reached etcd.quota_backend_bytes: writes that need space are rejected",
             alarm=new,
             hint=QUOTA_HINT,
         )
