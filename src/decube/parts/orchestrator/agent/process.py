@@ -37,7 +37,7 @@ from decube.parts.orchestrator.agent.pods.static_pods import ManifestDirectory, 
 from decube.parts.orchestrator.agent.references import ReferencedObjects
 from decube.parts.orchestrator.agent.resource_metrics import report_usage
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
-from decube.parts.orchestrator.agent.streams.tasks import Tasks
+from decube.parts.orchestrator.agent.streams.server import Tasks
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from typing import BinaryIO
 
     from decube.parts.orchestrator.agent.pods.context import NodeContext
-    from decube.parts.orchestrator.agent.streams.tasks import Task
-    from decube.parts.orchestrator.agent.streams.upstream import Upstream
+    from decube.parts.orchestrator.agent.streams.connection import Upstream
+    from decube.parts.orchestrator.agent.streams.server import Task
 
 _BYTES: Final = 1 << 16
 _POLL_S: Final = 0.1

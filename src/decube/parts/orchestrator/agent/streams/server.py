@@ -11,10 +11,9 @@ import structlog
 from decube.client.http_client import HttpClient
 from decube.kit.errors import DecubeError
 from decube.kit.http.messages import MalformedMessage
+from decube.parts.orchestrator.agent.streams.connection import Upstream
 from decube.parts.orchestrator.agent.streams.logs import send_log
-from decube.parts.orchestrator.agent.streams.proxy import pass_bytes, pass_request
-from decube.parts.orchestrator.agent.streams.runtime import connect_runtime
-from decube.parts.orchestrator.agent.streams.upstream import Upstream
+from decube.parts.orchestrator.agent.streams.proxy import connect_runtime, pass_bytes, pass_request
 
 if TYPE_CHECKING:
     from decube.client.destination import ServerAddress
