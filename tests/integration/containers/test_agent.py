@@ -223,7 +223,7 @@ def test_pods_and_services_answer_through_the_api(cluster: Cluster) -> None:
     wait_until(lambda: "proxy" in cluster.kubectl("get", "endpoints", "proxy"), "an endpoint")
     assert get(f"{path}?a=b") == get("services/http:proxy:80/proxy/proxy-file") == "hello\n"
     assert get("pods/proxy:8080/proxy/proxy-file") == "hello\n"
-    assert "does not answer on port 81" in get("pods/proxy:81/proxy/", is_ok=False)
+    assert "does not respond on port 81" in get("pods/proxy:81/proxy/", is_ok=False)
     assert "no endpoints available" in get("services/proxy:other/proxy/", is_ok=False)
     cluster.kubectl("delete", "service", "proxy")
 

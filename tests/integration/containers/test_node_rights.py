@@ -14,7 +14,7 @@ from tests.support.agent import Agent, Cluster
 
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock, SystemClock
-from decube.parts.orchestrator.agent.certificate_rotation import Credentials
+from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -115,7 +115,9 @@ def test_a_certificate_is_renewed_before_its_end(cluster: Cluster, tmp_path: Pat
         clock = ManualClock(SystemClock().now() + timedelta(days=days))
 
         return asyncio.run(
-            Credentials(load_client_config(file), file, clock, node="one").renew_if_due()
+            ClientCertificateManager(
+                load_client_config(file), file, clock, node="one"
+            ).renew_if_due()
         )
 
     assert not is_renewed(0)

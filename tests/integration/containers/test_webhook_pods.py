@@ -139,7 +139,7 @@ def test_a_silent_webhook_fails_after_its_timeout(
 
 def test_a_closed_port_is_named(cluster: Cluster, authority: TestAuthority) -> None:
     refused = reviewed(cluster, "closed", client_config(authority, CLOSED_PORT), is_ok=False)
-    assert "pod hook does not answer on port 8444" in refused
+    assert "pod hook does not respond on port 8444" in refused
 
 
 def test_without_the_agent_the_server_connects_itself(

@@ -24,8 +24,8 @@ from decube.client.kubernetes.kubeconfig import load_client_config, read_client_
 from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
-from decube.parts.orchestrator.agent.bootstrap import join, use_server
-from decube.parts.orchestrator.agent.certificate_rotation import Credentials
+from decube.parts.orchestrator.agent.bootstrap import join_cluster, set_server_address
+from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -87,7 +87,7 @@ def new_token(server: Orchestrator) -> str:
 def joined(server: Orchestrator, token: str, file: Path, *, days_later: int = 0) -> bytes:
     """Join as the node `one`, and return its certificate."""
     now = CLOCK.now() + timedelta(days=days_later)
-    asyncio.run(join(server.kubernetes_address, token, "one", file, now))
+    asyncio.run(join_cluster(server.kubernetes_address, token, "one", file, now))
     return read_client_certificate(file)[0]
 
 
@@ -99,7 +99,7 @@ def test_certificates_are_renewed_after_the_clock_is_corrected(tmp_path: Path, o
         assert not is_accepted(server.kubeconfig)
         # As the server's own agent does, a client has read the old file.
         access = load_client_config(server.kubeconfig)
-        credentials = Credentials(access, server.kubeconfig, CLOCK)
+        credentials = ClientCertificateManager(access, server.kubeconfig, CLOCK)
         assert "this machine's clock says" in credentials.explain(Unavailable("TLS")).message
         server.shift("+0")
         server.wait_until_valid()
@@ -155,14 +155,14 @@ def test_a_new_address_of_the_machine_is_added(server: Orchestrator) -> None:
 def test_a_node_follows_its_server_to_a_new_address(server: Orchestrator, tmp_path: Path) -> None:
     """With a valid certificate, the agent ignored `--server` after a restore on a new machine."""
     file, token = tmp_path / "kubeconfig", new_token(server)
-    asyncio.run(join(server.kubernetes_address, token, "moved", file, CLOCK.now()))
+    asyncio.run(join_cluster(server.kubernetes_address, token, "moved", file, CLOCK.now()))
     # `kubectl config` writes YAML, which the agent rejected if its command had a token.
     content = json.loads(file.read_text())
     content["clusters"][0]["cluster"]["server"] = "https://127.0.0.1:1"
     file.write_text(yaml.safe_dump(content))
     certificate = read_client_certificate(file)
-    asyncio.run(join(server.kubernetes_address, token, "moved", file, CLOCK.now()))
-    use_server(server.kubernetes_address, "moved", file)
+    asyncio.run(join_cluster(server.kubernetes_address, token, "moved", file, CLOCK.now()))
+    set_server_address(server.kubernetes_address, "moved", file)
     assert is_accepted(file)
     assert read_client_certificate(file) == certificate
 
@@ -183,7 +183,7 @@ def test_a_node_with_an_expired_certificate_rejoins(server: Orchestrator, tmp_pa
     with pytest.raises(AlreadyExists):
         joined(server, token, tmp_path / "another machine")
     other = tmp_path / "other"
-    asyncio.run(join(server.kubernetes_address, token, "two", other, CLOCK.now()))
+    asyncio.run(join_cluster(server.kubernetes_address, token, "two", other, CLOCK.now()))
     with pytest.raises(AlreadyExists):
         joined(server, token, other, days_later=100)
     stolen = json.loads(other.read_text())
@@ -195,4 +195,4 @@ def test_a_node_with_an_expired_certificate_rejoins(server: Orchestrator, tmp_pa
 
     foreign = f"{token.rpartition('.')[0]}.{'0' * 64}"
     with pytest.raises(Conflict, match="a node of another cluster"):
-        asyncio.run(join("127.0.0.1:1", foreign, "one", file, CLOCK.now()))
+        asyncio.run(join_cluster("127.0.0.1:1", foreign, "one", file, CLOCK.now()))

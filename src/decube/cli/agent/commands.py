@@ -41,8 +41,8 @@ Sysctls = Annotated[
         help="More sysctls that pods may set, such as `net.core.somaxconn,kernel.msg*`.",
     ),
 ]
-_DATA, _LOGS = Path("/var/lib/decube/agent"), Path("/var/log/pods")
-_NETWORK = Path("/etc/cni/net.d")
+_DATA_DIRECTORY, _LOG_DIRECTORY = Path("/var/lib/decube/agent"), Path("/var/log/pods")
+_CNI_DIRECTORY = Path("/etc/cni/net.d")
 app = App(name="agent", help="Run pods as containers on this machine.", version_flags=[])
 
 
@@ -60,9 +60,9 @@ def agent(
         Parameter(help="The cluster to join; by default the server on this machine."),
     ] = None,
     containerd: Socket = CONTAINERD_SOCKET,
-    data_dir: DataDirectory = _DATA,
-    log_dir: LogDirectory = _LOGS,
-    cni_dir: NetworkDirectory = _NETWORK,
+    data_dir: DataDirectory = _DATA_DIRECTORY,
+    log_dir: LogDirectory = _LOG_DIRECTORY,
+    cni_dir: NetworkDirectory = _CNI_DIRECTORY,
     kubelet_dir: KubeletDirectory = Path("/var/lib/kubelet"),
     static_pods: StaticDirectory = Path("/etc/decube/static-pods"),
     allowed_unsafe_sysctls: Sysctls = "",
@@ -77,27 +77,27 @@ def agent(
     """
     import_structlog()
     from decube.client.kubernetes.kubeconfig import load_client_config
-    from decube.parts.orchestrator.agent.bootstrap import join, use_server
-    from decube.parts.orchestrator.agent.health import heartbeat_s_of, reported_of
-    from decube.parts.orchestrator.agent.node_status import own_address, own_name
+    from decube.parts.orchestrator.agent.bootstrap import join_cluster, set_server_address
+    from decube.parts.orchestrator.agent.health import heartbeat_interval_s, status_overrides
+    from decube.parts.orchestrator.agent.node_status import default_node_name, detect_node_ip
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.process import run
 
     log_to_stderr()
     name = name or os.environ.get("MUBELET_NODE_NAME", "")
-    name = name or own_name()
+    name = name or default_node_name()
     file = kubeconfig or data_dir / "kubeconfig"
-    is_own = file == data_dir / "kubeconfig"
-    if token and (is_own or not file.exists()):
-        asyncio.run(join(server, token, name, file, SystemClock().now()))
-    if server and is_own and file.exists():
-        use_server(server, name, file)
+    is_default_file = file == data_dir / "kubeconfig"
+    if token and (is_default_file or not file.exists()):
+        asyncio.run(join_cluster(server, token, name, file, SystemClock().now()))
+    if server and is_default_file and file.exists():
+        set_server_address(server, name, file)
     if not (kubeconfig or file.exists()):
         file = own_kubeconfig(node)
-    access = load_client_config(file)
+    client_config = load_client_config(file)
     options = AgentOptions(
         name=name,
-        address=_ipv4(ip) if ip else own_address(access.destination),
+        address=_ipv4(ip) if ip else detect_node_ip(client_config.destination),
         containerd=containerd,
         data=data_dir,
         logs=log_dir,
@@ -105,10 +105,10 @@ def agent(
         kubelet=kubelet_dir,
         static_pods=static_pods,
         unsafe_sysctls=tuple(allowed_unsafe_sysctls.replace(",", " ").split()),
-        health=_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
+        health=_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
         heartbeats=os.environ.get("MUBE_API_SERVER", ""),
-        heartbeat_s=heartbeat_s_of(os.environ),
-        reported=reported_of(os.environ),
+        heartbeat_s=heartbeat_interval_s(os.environ),
+        reported=status_overrides(os.environ),
         kubeconfig=file,
         has_joined=file == data_dir / "kubeconfig",
     )
@@ -116,21 +116,21 @@ def agent(
     def ready() -> None:
         print_line(f"node/{options.name} is ready for pods at {options.address}")
 
-    return run(access, options, ready)
+    return run(client_config, options, ready)
 
 
-def _ipv4(text: str) -> str:
+def _ipv4(value: str) -> str:
     try:
-        return str(IPv4Address(text))
+        return str(IPv4Address(value))
     except ValueError as error:
-        raise Invalid(f'--ip is not an IPv4 address: "{text}"', field="ip") from error
+        raise Invalid(f'--ip is not an IPv4 address: "{value}"', field="ip") from error
 
 
-def _address(text: str) -> tuple[str, int]:
-    """Return the host and port of `:10250` or `127.0.0.1:10250`."""
-    host, _, port = text.rpartition(":")
+def _health_address(value: str) -> tuple[str, int]:
+    """Parse `MUBELET_HEALTH_LISTEN`, such as `:10250` or `127.0.0.1:10250`, to host and port."""
+    host, _, port = value.rpartition(":")
     if not port.isdecimal():
-        raise Invalid(f'MUBELET_HEALTH_LISTEN is not an address: "{text}"', field="health")
+        raise Invalid(f'MUBELET_HEALTH_LISTEN is not an address: "{value}"', field="health")
     return host.strip("[]") or "0.0.0.0", int(port)  # noqa: S104 - other machines ask, too
 
 
@@ -138,9 +138,9 @@ def _address(text: str) -> tuple[str, int]:
 def reset(
     *,
     containerd: Socket = CONTAINERD_SOCKET,
-    data_dir: DataDirectory = _DATA,
-    log_dir: LogDirectory = _LOGS,
-    cni_dir: NetworkDirectory = _NETWORK,
+    data_dir: DataDirectory = _DATA_DIRECTORY,
+    log_dir: LogDirectory = _LOG_DIRECTORY,
+    cni_dir: NetworkDirectory = _CNI_DIRECTORY,
     yes: Yes = False,
     output: Output = "table",
 ) -> None:
@@ -182,21 +182,29 @@ def check(
         decube agent check
     """
     import_structlog()
-    from decube.parts.orchestrator.agent.preflight import check_machine
+    from decube.parts.orchestrator.agent.preflight import run_preflight_checks
 
     log_to_stderr()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # It removes its trial pods.
-    found = asyncio.run(check_machine(containerd))
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # So trial pods are removed.
+    requirements = asyncio.run(run_preflight_checks(containerd))
     if output in ("json", "yaml"):
-        items = [{"name": one.name, "ok": one.is_met, "found": one.found} for one in found]
+        items = [
+            {"name": requirement.name, "ok": requirement.is_met, "found": requirement.finding}
+            for requirement in requirements
+        ]
         print_object({"requirements": items}, output)
     else:
         rows = [
-            (one.name, "ok" if one.is_met else "wrong", one.found, one.remedy * (not one.is_met))
-            for one in found
+            (
+                requirement.name,
+                "ok" if requirement.is_met else "wrong",
+                requirement.finding,
+                requirement.remedy * (not requirement.is_met),
+            )
+            for requirement in requirements
         ]
         print_table(("NEEDED", "STATE", "FOUND", "REMEDY"), rows)
-    return int(not all(one.is_met for one in found))
+    return int(not all(requirement.is_met for requirement in requirements))
 
 
 @app.command(name="import")
@@ -225,10 +233,12 @@ def import_(
     if not path.exists():
         raise Invalid(f"there is no file or directory {path}", field="path")
     if path.is_dir() is not bool(name):
-        text = "--name is for the files of a directory, which need it; an archive has its own names"
-        raise Invalid(text, field="name")
+        message = (
+            "--name is for the files of a directory, which need it; an archive has its own names"
+        )
+        raise Invalid(message, field="name")
 
-    async def add() -> None:
+    async def import_image() -> None:
         await ManagedContainerd(containerd).ensure()
         if name:
             await import_directory(containerd, path, name)
@@ -236,7 +246,7 @@ def import_(
             await import_archive(containerd, path)
 
     log_to_stderr()
-    asyncio.run(add())
+    asyncio.run(import_image())
     if output in ("json", "yaml"):
         print_object({"imported": name or str(path)}, output)
     else:

@@ -1,4 +1,4 @@
-"""`decube nodes`: how other machines join."""
+"""`decube nodes`: creates the tokens with which machines join the cluster."""
 
 import asyncio
 from contextlib import suppress
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
 
 
-_SERVERS = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
+_API_ENDPOINT_SLICE_PATH = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
 app = App(name="nodes", help="Let machines join the cluster.", version_flags=[])
 token_app = App(name="token", help="Tokens with which machines join.")
 app.command(token_app)
@@ -51,36 +51,41 @@ def create(
     from decube.client.kubernetes.client import KubernetesClient
 
     ttl_s = ttl_seconds(ttl)
-    access = find_access(node, kubeconfig)
+    client_config = find_access(node, kubeconfig)
 
-    to = access.destination
+    destination = client_config.destination
     # Agents use the API's own port, also if this command goes through the REST port.
-    address = server or (connect(node).address if to.base.endswith(MOUNT) else "")
+    address = server or (connect(node).address if destination.base.endswith(MOUNT) else "")
 
-    async def ask() -> tuple[dict[str, Any], str]:
-        api = KubernetesClient(access)
+    async def request_token() -> tuple[dict[str, Any], str]:
+        api = KubernetesClient(client_config)
         try:
             body = {"node": name, "ttlSeconds": ttl_s}
-            found: dict[str, Any] = await api.call("POST", "/decube/v1/node-tokens", body)
-            used = Address(to.host, to.port or 443)
-            return found, address or await _address_for_others(api, used)
+            response: dict[str, Any] = await api.call("POST", "/decube/v1/node-tokens", body)
+            used = Address(destination.host, destination.port or 443)
+            return response, address or await _reachable_address(api, used)
         finally:
             api.close()
 
-    made, address = asyncio.run(ask())
-    command = f"decube agent --server {address} --token {made['token']}"
+    token, address = asyncio.run(request_token())
+    command = f"decube agent --server {address} --token {token['token']}"
     if output == "table":
         print_line(command)
     elif output == "name":
-        print_line(made["token"])
+        print_line(token["token"])
     else:
-        print_object({**made, "command": command}, output)
+        print_object({**token, "command": command}, output)
 
 
-async def _address_for_others(api: "KubernetesClient", used: Address) -> str:
-    """Return the address in use or, in place of loopback, one that a server announces."""
+async def _reachable_address(api: "KubernetesClient", used: Address) -> str:
+    """Return the address in use, or a server's advertised address if that is loopback."""
     if used.is_loopback:
         with suppress(DecubeError, LookupError, TypeError):
-            found = await api.call("GET", _SERVERS)
-            return str(Address(found["endpoints"][0]["addresses"][0], found["ports"][0]["port"]))
+            endpoint_slice = await api.call("GET", _API_ENDPOINT_SLICE_PATH)
+            return str(
+                Address(
+                    endpoint_slice["endpoints"][0]["addresses"][0],
+                    endpoint_slice["ports"][0]["port"],
+                )
+            )
     return str(used)

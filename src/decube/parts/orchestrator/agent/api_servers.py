@@ -1,4 +1,4 @@
-"""The servers that an agent can use: any one for requests, and all for the streams of clients."""
+"""Tracks the addresses of the API servers: any one serves requests, and all may send streams."""
 
 from __future__ import annotations
 
@@ -16,63 +16,69 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import EndpointSlice
     from decube.parts.orchestrator.node_state.services import ServiceInformers
 
-_SLICE: Final = ("default", "kubernetes")
-_PORT: Final = 443
+_SLICE_KEY: Final = ("default", "kubernetes")
+_DEFAULT_PORT: Final = 443
 _log = structlog.get_logger("decube.agent")
 
 
-class Servers:
-    """Follows the endpoints of the Service `kubernetes`.
+class ApiServers:
+    """Tracks the EndpointSlice of the Service `kubernetes`, for failover between API servers.
 
-    The file keeps them for the next start, when the server that the agent joined may be gone.
+    The addresses are saved to a file for the next start, when the configured server may be gone.
     """
 
-    def __init__(self, access: ClientConfig, file: Path) -> None:
-        to = access.destination
-        self._joined = ServerAddress(to.host, to.port or _PORT)
+    def __init__(self, config: ClientConfig, file: Path) -> None:
+        destination = config.destination
+        self._configured = ServerAddress(destination.host, destination.port or _DEFAULT_PORT)
         self._file = file
         self._changed = asyncio.Event()
-        self.places = FailoverList((self._joined, *_read(file)))
-        self.access = access._replace(destination=to._replace(failover=self.places))
+        self.addresses = FailoverList((self._configured, *_read_addresses(file)))
+        self.client_config = config._replace(
+            destination=destination._replace(failover=self.addresses)
+        )
 
-    async def follow(self, objects: ServiceInformers) -> None:
-        """Take over changes until cancelled."""
-        async for changes in objects.slices.changes():
-            for key, item in changes:
-                if key != _SLICE or item is None or not (found := _places_in(item)):
+    async def run(self, informers: ServiceInformers) -> None:
+        """Update the failover list and the file from the EndpointSlice until cancelled."""
+        async for changes in informers.slices.changes():
+            for key, endpoint_slice in changes:
+                if (
+                    key != _SLICE_KEY
+                    or endpoint_slice is None
+                    or not (addresses := _addresses_in(endpoint_slice))
+                ):
                     continue
-                # The agent may have joined through an address of all servers.
-                self.places.replace((*found, self._joined))
+                # Keep the configured address: it may be a load balancer.
+                self.addresses.replace((*addresses, self._configured))
                 self._changed.set()
-                text = "".join(f"{place.host} {place.port}\n" for place in found)
+                content = "".join(f"{address.host} {address.port}\n" for address in addresses)
                 try:
-                    await asyncio.to_thread(replace_file, self._file, text.encode())
+                    await asyncio.to_thread(replace_file, self._file, content.encode())
                 except OSError as error:
                     reason = system_reason(error)
-                    _log.warning("the addresses of the servers are not kept", reason=reason)
+                    _log.warning("cannot save the addresses of the API servers", reason=reason)
 
-    async def wait(self, known: frozenset[ServerAddress]) -> frozenset[ServerAddress]:
-        """Return the servers as soon as they are others than the known ones."""
-        while (now := frozenset(self.places.all())) == known:
+    async def wait_for_change(self, previous: frozenset[ServerAddress]) -> frozenset[ServerAddress]:
+        """Return the addresses as soon as they differ from `previous`."""
+        while (current := frozenset(self.addresses.all())) == previous:
             self._changed.clear()
             await self._changed.wait()
-        return now
+        return current
 
 
-def _places_in(item: Object) -> list[ServerAddress]:
-    """Return the addresses in a slice. A server that only listens on loopback is not there."""
-    port = next((one["port"] for one in item.get("ports") or ()), _PORT)
-    endpoints = item.get("endpoints") or ()
+def _addresses_in(endpoint_slice: EndpointSlice) -> list[ServerAddress]:
+    """Return the addresses in an EndpointSlice. Servers that listen on loopback are not listed."""
+    port = next((entry["port"] for entry in endpoint_slice.get("ports") or ()), _DEFAULT_PORT)
+    endpoints = endpoint_slice.get("endpoints") or ()
     return [ServerAddress(host, port) for endpoint in endpoints for host in endpoint["addresses"]]
 
 
-def _read(file: Path) -> list[ServerAddress]:
-    found = []
+def _read_addresses(file: Path) -> list[ServerAddress]:
+    addresses = []
     with suppress(OSError, ValueError):
         for line in file.read_text().splitlines():
             host, port = line.split()
-            found.append(ServerAddress(host, int(port)))
-    return found
+            addresses.append(ServerAddress(host, int(port)))
+    return addresses

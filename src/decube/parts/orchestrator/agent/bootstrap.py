@@ -1,4 +1,4 @@
-"""Joins a cluster with a token, and gets the certificates of a node."""
+"""TLS bootstrapping: joins a cluster with a token, and obtains the node's client certificates."""
 
 from __future__ import annotations
 
@@ -30,111 +30,115 @@ if TYPE_CHECKING:
 
     from decube.client.destination import Destination
 
-_AUTHORITY: Final = "/decube/v1/authority"
-_CERTIFICATES: Final = "/decube/v1/node-certificates"
-_PARTS, _TIMEOUT_S, _PORT = 3, 30.0, 6443
-REJOIN: Final = (
+_CA_PATH: Final = "/decube/v1/authority"
+_CERTIFICATES_PATH: Final = "/decube/v1/node-certificates"
+_TOKEN_PARTS, _TIMEOUT_S, _DEFAULT_PORT = 3, 30.0, 6443
+REJOIN_HINT: Final = (
     "create a token with `decube nodes token create`, and start the agent with it: "
     "the node keeps its pods and volumes"
 )
 
 
-class _Key(NamedTuple):
-    """A new private key, and the request for its certificate; both PEM."""
+class _KeyAndRequest(NamedTuple):
+    """A private key and its certificate signing request, both in PEM."""
 
     private: bytes
     request: str
 
 
-class _Membership(NamedTuple):
-    """What the kubeconfig of a node that has joined contains."""
+class _NodeKubeconfig(NamedTuple):
+    """The content of the kubeconfig of a node that has joined."""
 
     server: str
-    authority: bytes
+    ca: bytes
     client: Issued
 
 
-def _key_with_request(private: bytes = b"") -> _Key:
-    """Return an existing key, or else a new one."""
+def _key_with_request(private: bytes = b"") -> _KeyAndRequest:
+    """Return a signing request for the given private key, or else for a new key."""
     key = read_private_key(private) if private else None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         key = ec.generate_private_key(ec.SECP256R1())
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     request = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
-    return _Key(key_pem(key), request.decode())
+    return _KeyAndRequest(key_pem(key), request.decode())
 
 
-async def join(server: str, token: str, name: str, file: Path, now: datetime) -> None:
-    """Get a certificate for a node and write the file with it, unless the file has a valid one.
+async def join_cluster(server: str, token: str, name: str, file: Path, now: datetime) -> None:
+    """Write a kubeconfig with a client certificate for the node, unless `file` has a valid one.
 
-    So the token can stay in the command of a service after it has expired. Raises `DecubeError`.
+    So an expired token can stay in the command line of a service. Raises `DecubeError`.
     """
-    digest = token.rpartition(".")[2]
-    if token.count(".") != _PARTS - 1 or len(digest) != len(hashlib.sha256().hexdigest()):
+    ca_fingerprint = token.rpartition(".")[2]
+    if token.count(".") != _TOKEN_PARTS - 1 or len(ca_fingerprint) != len(
+        hashlib.sha256().hexdigest()
+    ):
         raise Invalid("this is not the token of a node", hint="decube nodes token create")
-    earlier = _read_membership(file) if await asyncio.to_thread(file.exists) else None
-    previous = earlier.client if earlier and _digest_of(earlier.authority) == digest else None
+    existing = _read_kubeconfig(file) if await asyncio.to_thread(file.exists) else None
+    previous = (
+        existing.client if existing and _ca_fingerprint(existing.ca) == ca_fingerprint else None
+    )
     if previous and facts_of(read_certificates(previous.certificate)[0]).is_valid(now):
         return
-    server = server or (earlier.server if earlier else "")
+    server = server or (existing.server if existing else "")
     if not server:
         raise Invalid("--token needs the server: add --server HOST:6443", field="server")
-    to = _destination_of(server)
-    if earlier and not previous and earlier.server != f"https://{_address_of(to)}":
+    destination = _destination_of(server)
+    if existing and not previous and existing.server != f"https://{_address_of(destination)}":
         raise Conflict(
-            f"this machine is a node of another cluster, at {earlier.server}",
+            f"this machine is a node of another cluster, at {existing.server}",
             hint="leave out --token, or leave that cluster with `decube agent reset`",
         )
-    authority = await _fetch_authority(to, digest)
-    trusted = ssl.create_default_context(cadata=authority.decode())
-    access = ClientConfig(to._replace(context=trusted), token, "")
-    await _request_certificate(access, authority, name, file, previous)
+    ca = await _fetch_ca(destination, ca_fingerprint)
+    trusted = ssl.create_default_context(cadata=ca.decode())
+    config = ClientConfig(destination._replace(context=trusted), token, "")
+    await _request_certificate(config, ca, name, file, previous)
 
 
-def use_server(server: str, name: str, file: Path) -> None:
-    """Follow a cluster to another address, as after a restore. Raises `Invalid`.
+def set_server_address(server: str, name: str, file: Path) -> None:
+    """Point the kubeconfig at another address, as after a restore. Raises `Invalid`.
 
     The CA stays, so the node still trusts only its own cluster.
     """
-    address, membership = _address_of(_destination_of(server)), _read_membership(file)
-    if membership.server != f"https://{address}":
-        _write(file, kubeconfig(address, membership.authority, membership.client, user=name))
+    address, current = _address_of(_destination_of(server)), _read_kubeconfig(file)
+    if current.server != f"https://{address}":
+        _write(file, kubeconfig(address, current.ca, current.client, user=name))
 
 
-async def renew(access: ClientConfig, name: str, file: Path) -> None:
-    """Replace the certificate in the file, for which it is the proof. Raises `DecubeError`."""
-    await _request_certificate(access, _read_membership(file).authority, name, file, None)
+async def renew_certificate(config: ClientConfig, name: str, file: Path) -> None:
+    """Renew the kubeconfig's certificate, authenticating with it. Raises `DecubeError`."""
+    await _request_certificate(config, _read_kubeconfig(file).ca, name, file, None)
 
 
-async def _fetch_authority(to: Destination, digest: str) -> bytes:
-    # The token says which certificate to trust, so this first answer may come from anybody.
-    first = HttpClient(to._replace(context=insecure_tls_context()))
-    answer = await first.send(Request("GET", _AUTHORITY), token="", timeout_s=_TIMEOUT_S)
-    first.close()
-    authority = answer.body
-    if _digest_of(authority) != digest:
+async def _fetch_ca(destination: Destination, ca_fingerprint: str) -> bytes:
+    # TLS is not verified here: the token pins the CA's fingerprint, which is checked below.
+    http = HttpClient(destination._replace(context=insecure_tls_context()))
+    response = await http.send(Request("GET", _CA_PATH), token="", timeout_s=_TIMEOUT_S)
+    http.close()
+    ca = response.body
+    if _ca_fingerprint(ca) != ca_fingerprint:
         raise Denied(
-            f"{to.address} is not the server that created this token",
+            f"{destination.address} is not the server that created this token",
             hint="check the address, or create a new token with `decube nodes token create`",
         )
-    return authority
+    return ca
 
 
 async def _request_certificate(
-    access: ClientConfig, authority: bytes, name: str, file: Path, previous: Issued | None
+    config: ClientConfig, ca: bytes, name: str, file: Path, previous: Issued | None
 ) -> None:
-    """Write a kubeconfig with a new certificate. The key of a `previous` one proves the name."""
+    """Write a kubeconfig with a new certificate. The `previous` key proves the node's identity."""
     key = _key_with_request(previous.private_key if previous else b"")
     body = {"node": name, "request": key.request}
     if previous:
         body["previous"] = previous.certificate.decode()
-    api = KubernetesClient(access)
+    api = KubernetesClient(config)
     try:
-        made = await api.call("POST", _CERTIFICATES, body)
+        response = await api.call("POST", _CERTIFICATES_PATH, body)
     finally:
         api.close()
-    client = Issued(made["certificate"].encode(), key.private)
-    _write(file, kubeconfig(_address_of(access.destination), authority, client, user=name))
+    client = Issued(response["certificate"].encode(), key.private)
+    _write(file, kubeconfig(_address_of(config.destination), ca, client, user=name))
 
 
 def _write(file: Path, content: bytes) -> None:
@@ -146,27 +150,29 @@ def _write(file: Path, content: bytes) -> None:
 
 
 def _destination_of(server: str) -> Destination:
-    to = RestClient(server if "://" in server else f"https://{server}", _TIMEOUT_S).destination
-    return to._replace(port=to.port or _PORT)
+    destination = RestClient(
+        server if "://" in server else f"https://{server}", _TIMEOUT_S
+    ).destination
+    return destination._replace(port=destination.port or _DEFAULT_PORT)
 
 
-def _address_of(to: Destination) -> str:
-    return str(Address(to.host, to.port or _PORT))
+def _address_of(destination: Destination) -> str:
+    return str(Address(destination.host, destination.port or _DEFAULT_PORT))
 
 
-def _digest_of(authority: bytes) -> str:
+def _ca_fingerprint(ca: bytes) -> str:
     try:
-        (found,) = read_certificates(authority)
+        (certificate,) = read_certificates(ca)
     except (DecubeError, ValueError):
         return ""
-    return fingerprint_of(found)
+    return fingerprint_of(certificate)
 
 
-def _read_membership(file: Path) -> _Membership:
-    """Read a file that `join` wrote. Raises `Invalid`."""
+def _read_kubeconfig(file: Path) -> _NodeKubeconfig:
+    """Read a kubeconfig that `join_cluster` wrote. Raises `Invalid`."""
     try:
         client = Issued(*read_client_certificate(file))
         read_certificates(client.certificate)
-        return _Membership(*read_cluster(file), client)
+        return _NodeKubeconfig(*read_cluster(file), client)
     except (Invalid, ValueError) as error:
         raise Invalid(f"{file} is not the kubeconfig of a node: remove it to join again") from error

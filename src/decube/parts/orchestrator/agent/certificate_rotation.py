@@ -14,7 +14,7 @@ from decube.client.kubernetes.kubeconfig import load_client_certificate, read_cl
 from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.errors import DecubeError, Unauthenticated
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.agent.bootstrap import REJOIN, renew
+from decube.parts.orchestrator.agent.bootstrap import REJOIN_HINT, renew_certificate
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,7 +30,7 @@ _EXPIRY_METRIC: Final = "decube_agent_certificate_not_after_timestamp_seconds"
 _log = structlog.get_logger("decube.agent")
 
 
-class Credentials:
+class ClientCertificateManager:
     """The client certificate in a kubeconfig. With `node`, it is renewed for that node."""
 
     def __init__(self, config: ClientConfig, file: Path, clock: Clock, *, node: str = "") -> None:
@@ -59,7 +59,7 @@ class Credentials:
         """Renew a node's certificate in the last third of its lifetime. Raises `DecubeError`."""
         if not (self._node and self._certificate and self._certificate.is_due(self._clock.now())):
             return False
-        await renew(self._config, self._node, self._file)
+        await renew_certificate(self._config, self._node, self._file)
         self.reload()
         return True
 
@@ -73,7 +73,7 @@ class Credentials:
         certificate, now = self._certificate, self._clock.now()
         if certificate is None or certificate.is_valid(now):
             return error
-        remedy = REJOIN if self._node else "replace that file"
+        remedy = REJOIN_HINT if self._node else "replace that file"
         return Unauthenticated(
             f"the certificate in {self._file} is valid from {rfc3339(certificate.not_before)} to "
             f"{rfc3339(certificate.not_after)}, and this machine's clock says {rfc3339(now)}: "

@@ -1,4 +1,4 @@
-"""The port on which a node says that it is well, as Mube's agent did.
+"""The agent's health port, and heartbeats. Both are compatible with the agent of Mube.
 
 GET /healthz    {"status": "ok"}
 GET /status     the node, its runtime, and the server
@@ -27,37 +27,37 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
 _TIMEOUT_S: Final = 5.0
-_INTERVAL_S: Final = 10.0
-_HEARTBEAT: Final = "/api/v1/nodes/heartbeat"
+_DEFAULT_INTERVAL_S: Final = 10.0
+_HEARTBEAT_PATH: Final = "/api/v1/nodes/heartbeat"
 _log = structlog.get_logger("decube.agent")
 
 
-def heartbeat_s_of(variables: Mapping[str, str]) -> float:
-    """Return the interval of heartbeats. As in Mube, a wrong value means the default."""
+def heartbeat_interval_s(environment: Mapping[str, str]) -> float:
+    """Return `MUBELET_HEARTBEAT_INTERVAL`. As in Mube, an invalid value means the default."""
     try:
-        seconds = parse_duration(variables.get("MUBELET_HEARTBEAT_INTERVAL", "")).seconds
+        seconds = parse_duration(environment.get("MUBELET_HEARTBEAT_INTERVAL", "")).seconds
     except ValueError:
-        return _INTERVAL_S
-    return seconds if seconds > 0 else _INTERVAL_S
+        return _DEFAULT_INTERVAL_S
+    return seconds if seconds > 0 else _DEFAULT_INTERVAL_S
 
 
-def reported_of(variables: Mapping[str, str]) -> dict[str, str | int]:
-    """Return the fields of the status that Mube's variables replace. Wrong values are ignored."""
-    found: dict[str, str | int] = {
-        name: text
+def status_overrides(environment: Mapping[str, str]) -> dict[str, str | int]:
+    """Return the `/status` fields that `MUBELET_*` variables override, ignoring invalid values."""
+    overrides: dict[str, str | int] = {
+        name: value
         for name in ("runtime", "version")
-        if (text := variables.get(f"MUBELET_{name.upper()}"))
+        if (value := environment.get(f"MUBELET_{name.upper()}"))
     }
     with suppress(ValueError):
-        if (capacity := int(variables.get("MUBELET_CAPACITY", ""))) > 0:
-            found["capacity"] = capacity
-    return found
+        if (capacity := int(environment.get("MUBELET_CAPACITY", ""))) > 0:
+            overrides["capacity"] = capacity
+    return overrides
 
 
 async def serve_health(
     address: tuple[str, int], status: dict[str, Any], metrics: Callable[[], str]
 ) -> None:
-    """Answer until cancelled. Without the port, the agent works all the same."""
+    """Serve the health port until cancelled. If it cannot be opened, log that and return."""
 
     async def handle(request: http_server.Request) -> http_server.Response:
         return _respond(request, status, metrics)
@@ -76,9 +76,8 @@ def _respond(
     request: http_server.Request, status: dict[str, Any], metrics: Callable[[], str]
 ) -> http_server.Response:
     """Return the response to a request on the health port."""
-    body = {"/healthz": {"status": "ok"}, "/status": status, "/metrics": metrics()}.get(
-        request.path
-    )
+    bodies = {"/healthz": {"status": "ok"}, "/status": status, "/metrics": metrics()}
+    body = bodies.get(request.path)
     code = HTTPStatus.OK
     if body is None:
         code, body = HTTPStatus.NOT_FOUND, {"error": "not found"}
@@ -90,24 +89,24 @@ def _respond(
 
 
 async def send_heartbeats(
-    server: str, status: dict[str, Any], period_s: float, clock: Clock
+    server: str, status: dict[str, Any], interval_s: float, clock: Clock
 ) -> None:
-    """Tell a server of Mube's interface that this node is alive, until cancelled."""
+    """Send the node's heartbeats to a server with Mube's API until cancelled."""
     http = HttpClient(RestClient(server, _TIMEOUT_S).destination)
-    known = {"name": status["node"]}
+    identity = {"name": status["node"]}
     body = msgspec.json.encode(
-        known | {name: status[name] for name in ("runtime", "version", "capacity")}
+        identity | {name: status[name] for name in ("runtime", "version", "capacity")}
     )
     try:
         while True:
             try:
-                request = Request("POST", _HEARTBEAT, body)
-                answer = await http.send(request, token="", timeout_s=_TIMEOUT_S)
+                request = Request("POST", _HEARTBEAT_PATH, body)
+                response = await http.send(request, token="", timeout_s=_TIMEOUT_S)
             except DecubeError as error:
                 _log.warning("a heartbeat was not sent", error=error.message)
             else:
-                if answer.status >= 300:  # noqa: PLR2004 - no success
-                    _log.warning("a heartbeat was refused", status=answer.status)
-            await clock.sleep(period_s)
+                if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+                    _log.warning("a heartbeat was rejected", status=response.status)
+            await clock.sleep(interval_s)
     finally:
         http.close()

@@ -322,12 +322,12 @@ class NodeHost(NamedTuple):
         }
 
 
-def own_name() -> str:
+def default_node_name() -> str:
     """Return the hostname as a valid node name."""
     return socket.gethostname().lower().replace("_", "-")
 
 
-def own_address(server: Destination) -> str:
+def detect_node_ip(server: Destination) -> str:
     """Return the source IP of the route to a server, or else of the default route."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
         probe.connect((server.host, server.port or 443))

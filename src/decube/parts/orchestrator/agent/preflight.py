@@ -1,6 +1,7 @@
-"""What a machine needs to run pods, and how to get it.
+"""`decube agent check`: preflight checks of a host, each with a remedy, like kubeadm's.
 
-Packages and settings are looked up. A trial pod and real traffic show the rest.
+They inspect programs, cgroups and the runtime's configuration, start a trial sandbox, and send real
+traffic.
 """
 
 from __future__ import annotations
@@ -30,122 +31,128 @@ if TYPE_CHECKING:
 
 _NEEDED_PLUGINS: Final = ("bridge", "host-local", "loopback", "portmap")
 _PROGRAMS: Final = (("ip", "iproute2"), ("nft", "nftables"), ("conntrack", "conntrack"))
-_SETTINGS: Final = "/etc/containerd/config.toml, and restart containerd"
-_LABELS: Final = {"decube.io/trial": "true"}
+_CONFIG_FILE_HINT: Final = "/etc/containerd/config.toml, and restart containerd"
+_TRIAL_LABELS: Final = {"decube.io/trial": "true"}
 _REASON_MAX: Final = 300
-_RESTART: Final = "of /etc/containerd/config.toml, and restart containerd"
-_NEEDED: Final = ("cpu", "memory", "pids")
-_TRIAL: Final = "decube-check"
+_RESTART_HINT: Final = "of /etc/containerd/config.toml, and restart containerd"
+_NEEDED_CONTROLLERS: Final = ("cpu", "memory", "pids")
+_TRIAL_CGROUP: Final = "decube-check"
 
 
 class Requirement(NamedTuple):
-    """One requirement: what was found, and what to do if that is not enough."""
+    """The result of one preflight check, and the remedy if it is not met."""
 
     name: str
     is_met: bool
-    found: str
+    finding: str
     remedy: str = ""
 
 
-async def check_machine(socket: Path) -> list[Requirement]:
-    """Return all requirements. Raises `Unavailable` while another check runs."""
+async def run_preflight_checks(socket: Path) -> list[Requirement]:
+    """Run all checks. Raises `Unavailable` while another `decube agent check` runs."""
     is_root = os.geteuid() == 0
-    found = [Requirement("root", is_root, "yes" if is_root else "no", "run the agent as root")]
-    with _only_check():
-        settings, of_runtime = await _check_runtime(socket)
-        found += of_runtime
-        if is_root and _plugins(settings).is_met:
-            async for name, outcome, remedy in check_traffic(settings.networks, settings.plugins):
-                found.append(Requirement(name, *outcome, remedy))
-    return found
+    requirements = [
+        Requirement("root", is_root, "yes" if is_root else "no", "run the agent as root")
+    ]
+    with _exclusive():
+        runtime_config, runtime_requirements = await _check_runtime(socket)
+        requirements += runtime_requirements
+        if is_root and _check_cni_plugins(runtime_config).is_met:
+            async for name, outcome, remedy in check_traffic(
+                runtime_config.cni_directory, runtime_config.plugin_directories
+            ):
+                requirements.append(Requirement(name, *outcome, remedy))
+    return requirements
 
 
 @contextmanager
-def _only_check() -> Iterator[None]:
-    """Exclude other checks, which use the same trial pods. An abstract socket leaves no file."""
+def _exclusive() -> Iterator[None]:
+    """Lock out concurrent checks, which share the trial pods. An abstract socket leaves no file."""
     with sockets.socket(sockets.AF_UNIX) as lock:
         try:
             lock.bind("\0decube-agent-check")
         except OSError as error:
-            if error.errno == errno.EADDRINUSE:  # Other errors come from other systems than Linux.
-                text = "another `decube agent check` runs on this machine"
-                raise Unavailable(text, hint="try again when it has finished") from error
+            if error.errno == errno.EADDRINUSE:  # Other errors mean that this is not Linux.
+                message = "another `decube agent check` runs on this machine"
+                raise Unavailable(message, hint="try again when it has finished") from error
         yield
 
 
-async def _check_runtime(socket: Path) -> tuple[Settings, list[Requirement]]:
-    """Start a pod. A containerd that an agent would start runs only during this."""
-    own = ManagedContainerd(socket)
+async def _check_runtime(socket: Path) -> tuple[_RuntimeConfig, list[Requirement]]:
+    """Check the runtime and the host. If an agent would start containerd, start it temporarily."""
+    containerd = ManagedContainerd(socket)
     runtime, is_started = ContainerRuntime(socket), False
     try:
-        is_started = await own.ensure()
+        is_started = await containerd.ensure()
         version = await runtime.version()
-        settings = Settings(version, await runtime.config())
+        runtime_config = _RuntimeConfig(version, await runtime.config())
     except DecubeError as error:
-        unknown = Settings("", {})
-        return unknown, [_without_runtime(socket, error), *_of_the_machine(unknown)]
+        unknown = _RuntimeConfig("", {})
+        return unknown, [_runtime_failure(socket, error), *_check_host(unknown)]
     else:
-        found = f"{version}, which the agent starts" if is_started else version
-        problem = await try_pod(runtime)
-        return settings, [
-            Requirement("container runtime", is_met=True, found=found),
-            *_of_the_machine(settings),
+        finding = f"{version}, which the agent starts" if is_started else version
+        problem = await _try_sandbox(runtime)
+        return runtime_config, [
+            Requirement("container runtime", is_met=True, finding=finding),
+            *_check_host(runtime_config),
             Requirement("a pod", problem is None, *(problem or ("starts",))),
         ]
     finally:
         await runtime.close()
         if is_started:
-            await own.stop()
+            await containerd.stop()
 
 
-class Settings(NamedTuple):
-    """The settings of the runtime, if they are known."""
+class _RuntimeConfig(NamedTuple):
+    """The runtime's version and CRI configuration, both empty if it does not respond."""
 
     version: str
     values: dict[str, Any]
 
     @property
-    def plugins(self) -> list[str]:
+    def plugin_directories(self) -> list[str]:
         """The directories in which the runtime looks for CNI plugins."""
         cni = self.values.get("cni") or {}
-        found = cni.get("binDirs") or [*filter(None, [cni.get("binDir")])] or CNI_PLUGIN_DIRECTORIES
-        return [str(directory) for directory in found]
+        directories = (
+            cni.get("binDirs") or [*filter(None, [cni.get("binDir")])] or CNI_PLUGIN_DIRECTORIES
+        )
+        return [str(directory) for directory in directories]
 
     @property
-    def networks(self) -> Path:
+    def cni_directory(self) -> Path:
         """The directory of the CNI configuration."""
         return Path((self.values.get("cni") or {}).get("confDir") or "/etc/cni/net.d")
 
-    def place(self, part: str = "") -> str:
-        """Return where `config.toml` has the settings of pods."""
-        is_first = parse_version(self.version).major == 1
-        name = "io.containerd.grpc.v1.cri" if is_first else "io.containerd.cri.v1.runtime"
-        return f'[plugins."{name}"{part}] of {_SETTINGS}'
+    def config_location(self, subtable: str = "") -> str:
+        """Name the table of `config.toml` that configures the CRI plugin, for a remedy."""
+        is_1x = parse_version(self.version).major == 1
+        name = "io.containerd.grpc.v1.cri" if is_1x else "io.containerd.cri.v1.runtime"
+        return f'[plugins."{name}"{subtable}] of {_CONFIG_FILE_HINT}'
 
 
-def _without_runtime(socket: Path, error: DecubeError) -> Requirement:
+def _runtime_failure(socket: Path, error: DecubeError) -> Requirement:
     name = "container runtime"
     if isinstance(error, Unimplemented):
-        remedy = f'remove "cri" from disabled_plugins in {_SETTINGS}'
-        return Requirement(name, is_met=False, found="it runs no pods", remedy=remedy)
+        remedy = f'remove "cri" from disabled_plugins in {_CONFIG_FILE_HINT}'
+        return Requirement(name, is_met=False, finding="it runs no pods", remedy=remedy)
     if shutil.which("containerd") is None:
         remedy = "apt-get install containerd runc, and start it; or name its socket"
-        return Requirement(name, is_met=False, found=f"no answer at {socket}", remedy=remedy)
+        return Requirement(name, is_met=False, finding=f"no response at {socket}", remedy=remedy)
     remedy = "systemctl start containerd, or name its socket"
-    return Requirement(name, is_met=False, found=error.message, remedy=remedy)
+    return Requirement(name, is_met=False, finding=error.message, remedy=remedy)
 
 
-def _of_the_machine(settings: Settings) -> Iterator[Requirement]:
+def _check_host(runtime_config: _RuntimeConfig) -> Iterator[Requirement]:
     problem = find_cgroup_problem(Path("/sys/fs/cgroup"))
     yield Requirement("cgroups", problem is None, *(problem or ("complete",)))
-    is_free = can_lower_oom_score() or bool(settings.values.get("restrictOOMScoreAdj"))
+    is_usable = can_lower_oom_score() or bool(runtime_config.values.get("restrictOOMScoreAdj"))
     yield Requirement(
         "oom_score_adj",
-        is_free,
-        "as the runtime needs it" if is_free else "this machine may not lower it",
-        f"set restrict_oom_score_adj = true in {settings.place()}",
+        is_usable,
+        "as the runtime needs it" if is_usable else "this machine may not lower it",
+        f"set restrict_oom_score_adj = true in {runtime_config.config_location()}",
     )
-    yield _plugins(settings)
+    yield _check_cni_plugins(runtime_config)
     for program, package in _PROGRAMS:
         path = shutil.which(program)
         yield Requirement(
@@ -153,126 +160,122 @@ def _of_the_machine(settings: Settings) -> Iterator[Requirement]:
         )
 
 
-def _plugins(settings: Settings) -> Requirement:
-    """Look where the runtime looks."""
-    used = settings.plugins
-    if not (missing := _missing_plugins(map(Path, used))):
-        return Requirement("CNI plugins", is_met=True, found="complete")
-    found = f"missing in {', '.join(used)}: {', '.join(missing)}"
+def _check_cni_plugins(runtime_config: _RuntimeConfig) -> Requirement:
+    """Check that the CNI plugins are in the directories that the runtime searches."""
+    directories = runtime_config.plugin_directories
+    if not (missing := _missing_plugins(map(Path, directories))):
+        return Requirement("CNI plugins", is_met=True, finding="complete")
+    finding = f"missing in {', '.join(directories)}: {', '.join(missing)}"
     remedy = "apt-get install containernetworking-plugins"
-    for place in CNI_PLUGIN_DIRECTORIES:
-        if not _missing_plugins([place]):
-            remedy = f'set bin_dir = "{place}" in {settings.place(".cni")}'
-    return Requirement("CNI plugins", is_met=False, found=found, remedy=remedy)
+    for directory in CNI_PLUGIN_DIRECTORIES:
+        if not _missing_plugins([directory]):
+            remedy = f'set bin_dir = "{directory}" in {runtime_config.config_location(".cni")}'
+    return Requirement("CNI plugins", is_met=False, finding=finding, remedy=remedy)
 
 
-def _missing_plugins(places: Iterable[Path]) -> list[str]:
-    known = list(places)
-    return [name for name in _NEEDED_PLUGINS if not any((one / name).exists() for one in known)]
+def _missing_plugins(directories: Iterable[Path]) -> list[str]:
+    searched = list(directories)
+    return [
+        name
+        for name in _NEEDED_PLUGINS
+        if not any((directory / name).exists() for directory in searched)
+    ]
 
 
-class PodProblem(NamedTuple):
-    """Why no pod can start, and what to do."""
+class PreflightFailure(NamedTuple):
+    """Why a check failed, and the remedy."""
 
-    found: str
+    finding: str
     remedy: str
 
 
-_KNOWN: Final = (
+_KNOWN_ERRORS: Final = (
     (
         r'sandbox image "([^"]+)"',
-        PodProblem(
+        PreflightFailure(
             r"no registry has \1, with which pods start", "ctr -n k8s.io images import FILE"
         ),
     ),
     (
         r"oom_score_adj|child's PID from pipe",
-        PodProblem(
+        PreflightFailure(
             "this machine may not lower oom_score_adj",
-            f"set restrict_oom_score_adj = true in the settings of pods {_RESTART}",
+            f"set restrict_oom_score_adj = true in the settings of pods {_RESTART_HINT}",
         ),
     ),
     (
         r"/ns/\w+: no such file|has stopped",
-        PodProblem(
+        PreflightFailure(
             "the program of the image with which pods start has ended",
-            f"remove sandbox_image or sandbox {_RESTART}",
+            f"remove sandbox_image or sandbox {_RESTART_HINT}",
         ),
     ),
     (
         r"(?i)systemd|dbus",
-        PodProblem(r"systemd does not run", f"set SystemdCgroup = false {_RESTART}"),
+        PreflightFailure(r"systemd does not run", f"set SystemdCgroup = false {_RESTART_HINT}"),
     ),
 )
-"""What the runtime says, and what it means."""
+"""Patterns of runtime errors, each with its diagnosis."""
 
 
-async def try_pod(runtime: ContainerRuntime) -> PodProblem | None:
-    """Start and remove a pod. Return why this is impossible, None if it works."""
-    pod = SandboxConfig(
+async def _try_sandbox(runtime: ContainerRuntime) -> PreflightFailure | None:
+    """Start and remove a host-network sandbox. Return why that failed, None on success."""
+    config = SandboxConfig(
         namespace="decube-trial",
         name="trial",
         uid="trial",
         log_directory=Path("/tmp"),  # noqa: S108 - nothing is written there
-        labels=_LABELS,
+        labels=_TRIAL_LABELS,
         uses_host_network=True,
     )
     problem = ""
     try:
-        await runtime.run_sandbox(pod)
-        found = await runtime.list_sandboxes(_LABELS)
-        if not all(one.is_ready for one in found):
+        await runtime.run_sandbox(config)
+        sandboxes = await runtime.list_sandboxes(_TRIAL_LABELS)
+        if not all(sandbox.is_ready for sandbox in sandboxes):
             problem = "the pod has stopped"
     except DecubeError as error:
         problem = error.message
     try:
-        for one in await runtime.list_sandboxes(_LABELS):
-            await runtime.remove_sandbox(one.id)
+        for sandbox in await runtime.list_sandboxes(_TRIAL_LABELS):
+            await runtime.remove_sandbox(sandbox.id)
     except DecubeError as error:
         problem = problem or error.message
-    return _meaning(problem) if problem else None
+    return _diagnose(problem) if problem else None
 
 
-def _meaning(answer: str) -> PodProblem:
-    """Return what an answer of the runtime means, or its end, which has the innermost reason."""
-    for pattern, (found, remedy) in _KNOWN:
-        if match := re.search(pattern, answer):
-            return PodProblem(match.expand(found), remedy)
-    return PodProblem(answer[-_REASON_MAX:], "read the log of the container runtime")
+def _diagnose(message: str) -> PreflightFailure:
+    """Diagnose a runtime error. Of an unknown one, return the end, which has the root cause."""
+    for pattern, (finding, remedy) in _KNOWN_ERRORS:
+        if match := re.search(pattern, message):
+            return PreflightFailure(match.expand(finding), remedy)
+    return PreflightFailure(message[-_REASON_MAX:], "read the log of the container runtime")
 
 
-class CgroupProblem(NamedTuple):
-    """What is wrong, and what to do."""
-
-    found: str
-    remedy: str
-
-
-def find_cgroup_problem(root: Path) -> CgroupProblem | None:
-    """Look at the cgroups of this machine, of version 1 or 2. Normally `root` is `/sys/fs/cgroup`.
-
-    Both versions can only be changed where the file system is writable.
-    """
-    list_of_second = root / "cgroup.controllers"
-    if list_of_second.exists():
-        known = list_of_second.read_text().split()
-        place = root
+def find_cgroup_problem(root: Path) -> PreflightFailure | None:
+    """Check that cgroups (v1 or v2) below `root` have the needed controllers and are writable."""
+    v2_controllers = root / "cgroup.controllers"
+    if v2_controllers.exists():
+        controllers = v2_controllers.read_text().split()
+        hierarchy = root
     else:
-        known = [name for name in _NEEDED if (root / name / "cgroup.procs").exists()]
-        place = root / _NEEDED[-1]
-    if not known:
-        return CgroupProblem("not mounted", f"mount -t cgroup2 cgroup2 {root}")
-    if missing := [name for name in _NEEDED if name not in known]:
-        # Kernels of small computers leave out this one unless they are asked for it.
-        settings = "cgroup_enable=memory" if missing == ["memory"] else "cgroup_no_v1=all"
-        remedy = f"add {settings} to the kernel's command line, and reboot"
-        return CgroupProblem(f"missing: {', '.join(missing)}", remedy)
-    trial = place / _TRIAL
+        controllers = [
+            name for name in _NEEDED_CONTROLLERS if (root / name / "cgroup.procs").exists()
+        ]
+        hierarchy = root / _NEEDED_CONTROLLERS[-1]
+    if not controllers:
+        return PreflightFailure("not mounted", f"mount -t cgroup2 cgroup2 {root}")
+    if missing := [name for name in _NEEDED_CONTROLLERS if name not in controllers]:
+        # Kernels for boards such as the Raspberry Pi disable the memory controller by default.
+        parameter = "cgroup_enable=memory" if missing == ["memory"] else "cgroup_no_v1=all"
+        remedy = f"add {parameter} to the kernel's command line, and reboot"
+        return PreflightFailure(f"missing: {', '.join(missing)}", remedy)
+    trial = hierarchy / _TRIAL_CGROUP
     try:
         with suppress(FileExistsError):
             trial.mkdir()
         trial.rmdir()
     except OSError as error:
         remedy = "allow it to this machine: a container needs --privileged"
-        return CgroupProblem(f"cannot be changed: {error.strerror}", remedy)
+        return PreflightFailure(f"cannot be changed: {error.strerror}", remedy)
     return None

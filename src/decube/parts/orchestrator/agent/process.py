@@ -1,4 +1,4 @@
-"""Runs the agent until a signal. Its containers continue."""
+"""The agent's entry point: wires its components, and runs them until a signal."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from decube.kit.memory import settle, share_one_heap
 from decube.kit.reserved_directories import reserved
 from decube.kit.supervision import run_supervised
 from decube.kit.until_signal import run_until_signal
-from decube.parts.orchestrator.agent.api_servers import Servers
-from decube.parts.orchestrator.agent.certificate_rotation import Credentials
+from decube.parts.orchestrator.agent.api_servers import ApiServers
+from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
 from decube.parts.orchestrator.agent.csi.mounter import CsiPlugin
 from decube.parts.orchestrator.agent.eviction import enforce_storage_limits, evict_under_pressure
 from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
@@ -37,7 +37,7 @@ from decube.parts.orchestrator.agent.pods.static_pods import ManifestDirectory, 
 from decube.parts.orchestrator.agent.references import ReferencedObjects
 from decube.parts.orchestrator.agent.resource_metrics import report_usage
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
-from decube.parts.orchestrator.agent.streams.server import Tasks
+from decube.parts.orchestrator.agent.streams.server import StreamServer
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS
@@ -51,45 +51,48 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.options import AgentOptions
+    from decube.parts.orchestrator.model.api import Node
 
-    Work = Callable[[], Awaitable[None]]
+    Loop = Callable[[], Awaitable[None]]
 
 GC_THRESHOLDS: Final = (5_000, 20, 20)
-"""How many new objects there are between garbage collections."""
+"""The thresholds of Python's garbage collector, for `gc.set_threshold`."""
 _log = structlog.get_logger("decube.agent")
 
 
 class _Task(NamedTuple):
     name: str
-    run: Work
+    run: Loop
 
 
-def run(access: ClientConfig, options: AgentOptions, ready: Callable[[], None]) -> int:
-    """Run the pods of this machine. Raises `DecubeError` if the start fails."""
-    # Each decoded object has hundreds of parts, so the usual 700 would mean one for each object.
+def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[], None]) -> int:
+    """Run the agent. Containers outlive it. Raises `DecubeError` if it cannot start."""
+    # A decoded API object is hundreds of allocations, so the default of 700 collects constantly.
     gc.set_threshold(*GC_THRESHOLDS)
     share_one_heap()
     import_dnspython()
     with reserved(options.data, "an agent"):
-        run_until_signal(_run(access, options, ready))
+        run_until_signal(_run(client_config, options, ready))
     return 0
 
 
-async def _run(access: ClientConfig, options: AgentOptions, ready: Callable[[], None]) -> None:
-    servers, clock = Servers(access, options.data / "servers"), SystemClock()
-    access = servers.access
+async def _run(
+    client_config: ClientConfig, options: AgentOptions, ready: Callable[[], None]
+) -> None:
+    servers, clock = ApiServers(client_config, options.data / "servers"), SystemClock()
+    client_config = servers.client_config
     containerd = ManagedContainerd(options.containerd)
     await containerd.ensure()
-    api, runtime = KubernetesClient(access), ContainerRuntime(options.containerd)
+    api, runtime = KubernetesClient(client_config), ContainerRuntime(options.containerd)
     version = (await runtime.version()).replace(" ", "://", 1)
-    machine = NodeHost(options.name, options.address, version, options.data)
-    facts = NodeConfig(options.logs, machine.memory_bytes, cluster_dns=(DNS_ADDRESS,))
-    objects = ServiceInformers(api)
+    host = NodeHost(options.name, options.address, version, options.data)
+    config = NodeConfig(options.logs, host.memory_bytes, cluster_dns=(DNS_ADDRESS,))
+    services = ServiceInformers(api)
     manifests = ManifestDirectory(options.static_pods, options.name, clock)
     problems, policies = NodeProblems(owns_network=is_free(options.cni)), None
     if problems.owns_network:
-        policies = Policies(api, access, runtime, options.name, clock, problems=problems)
-    references = ReferencedObjects(api, objects.services, machine.allocatable(), clock)
+        policies = Policies(api, client_config, runtime, options.name, clock, problems=problems)
+    references = ReferencedObjects(api, services.services, host.allocatable(), clock)
     csi = CsiPlugin(api, references, options, clock)
     local = LocalVolumes(api, options.name, options.data, problems)
     node = NodeContext(
@@ -101,101 +104,108 @@ async def _run(access: ClientConfig, options: AgentOptions, ready: Callable[[], 
         static_pods=StaticPods(api, manifests, options.name),
         name=options.name,
         address=options.address,
-        config=facts,
+        config=config,
         directory=options.data,
         csi=csi.volumes,
         local=local,
     )
-    nodes = _own_node(api, options.name)
-    registration = NodeStatusUpdater(
-        api, runtime, machine, nodes, clock, problems=problems, events=node.events
+    nodes = _node_informer(api, options.name)
+    node_status = NodeStatusUpdater(
+        api, runtime, host, nodes, clock, problems=problems, events=node.events
     )
-    pods = PodManager(api, node, NodeAdmission(options.unsafe_sysctls, registration.allocatable))
-    credentials = Credentials(
-        access, options.kubeconfig, clock, node=options.name if options.has_joined else ""
+    pods = PodManager(api, node, NodeAdmission(options.unsafe_sysctls, node_status.allocatable))
+    certificates = ClientCertificateManager(
+        client_config, options.kubeconfig, clock, node=options.name if options.has_joined else ""
     )
-    await _register(registration, manifests, credentials)
-    cleaning, network = (
-        NodeGarbageCollector(runtime, facts, clock),
-        Network(api, options, problems, clock),
-    )
-    about = _about(options, version, access)
-    work: dict[str, Work] = {
-        "registration": partial(registration.run, ready),
+    await _register(node_status, manifests, certificates)
+    collector = NodeGarbageCollector(runtime, config, clock)
+    network = Network(api, options, problems, clock)
+    health_status = _health_status(options, version, client_config)
+    loops: dict[str, Loop] = {
+        "node-status": partial(node_status.run, ready),
         "own-node": nodes.run,
-        "services": objects.run,
-        "servers": partial(servers.follow, objects),
+        "services": services.run,
+        "servers": partial(servers.run, services),
         "events": node.events.run,
         "pods": pods.run,
-        "pressure": partial(
-            evict_under_pressure, node, options.data, pods.bound_pods, cleaning.reclaim_disk
+        "eviction": partial(
+            evict_under_pressure, node, options.data, pods.bound_pods, collector.reclaim_disk
         ),
         "storage-limits": partial(enforce_storage_limits, node, pods.bound_pods),
         "volumes": node.volumes.run,
         "local-volumes": partial(local.run, nodes),
         "csi": csi.run,
         "usage": partial(report_usage, api, runtime, options.name, clock),
-        "cleaning": cleaning.run,
-        "streams": Tasks(servers, node).run,
-        "health": partial(serve_health, options.health, about, credentials.metrics),
-        "certificate": credentials.run,
-        "network": partial(network.run, servers.places, nodes, objects, policies),
+        "garbage-collection": collector.run,
+        "streams": StreamServer(servers, node).run,
+        "health": partial(serve_health, options.health, health_status, certificates.metrics),
+        "certificate": certificates.run,
+        "network": partial(network.run, servers.addresses, nodes, services, policies),
     }
     try:
-        await _run_together(work | _optional_work(options, about, containerd, clock))
+        await _run_supervised(loops | _optional_loops(options, health_status, containerd, clock))
     finally:
         node.prober.close()
         await runtime.close()
         api.close()
 
 
-def _own_node(api: KubernetesClient, name: str) -> SharedInformer:
+def _node_informer(api: KubernetesClient, name: str) -> SharedInformer[Node]:
     selector = {"fieldSelector": f"metadata.name={name}"}
     return SharedInformer(Informer(api, NODES, selector))
 
 
-def _optional_work(
-    options: AgentOptions, about: dict[str, Any], containerd: ManagedContainerd, clock: Clock
-) -> dict[str, Work]:
-    """Return the tasks that only some agents have."""
-    work: dict[str, Work] = {}
+def _optional_loops(
+    options: AgentOptions,
+    health_status: dict[str, Any],
+    containerd: ManagedContainerd,
+    clock: Clock,
+) -> dict[str, Loop]:
+    """Return the tasks that supervise containerd and send heartbeats, where they apply."""
+    loops: dict[str, Loop] = {}
     if containerd.is_own():
-        work["containerd"] = partial(containerd.supervise, clock)
+        loops["containerd"] = partial(containerd.supervise, clock)
     if options.heartbeats:
-        beat = partial(send_heartbeats, options.heartbeats, about, options.heartbeat_s, clock)
-        work["heartbeats"] = beat
-    return work
+        heartbeats = partial(
+            send_heartbeats, options.heartbeats, health_status, options.heartbeat_s, clock
+        )
+        loops["heartbeats"] = heartbeats
+    return loops
 
 
 async def _register(
-    registration: NodeStatusUpdater, manifests: ManifestDirectory, credentials: Credentials
+    node_status: NodeStatusUpdater,
+    manifests: ManifestDirectory,
+    certificates: ClientCertificateManager,
 ) -> None:
-    """Register the node, later if it has static pods and no server. Raises `DecubeError`."""
+    """Register the node; with static pods, a failure is not fatal. Raises `DecubeError`."""
     try:
-        await registration.register()
+        await node_status.register()
     except (Unavailable, Unauthenticated) as error:
-        cause = credentials.explain(error)
+        cause = certificates.explain(error)
         if not manifests.read():
             raise cause from None
-        _log.warning("only static pods run until the server answers", error=cause.message)
+        _log.warning("only static pods run until the server responds", error=cause.message)
 
 
-async def _run_together(work: Mapping[str, Work]) -> None:
-    """Run tasks that each start again after an unexpected error."""
+async def _run_supervised(loops: Mapping[str, Loop]) -> None:
+    """Run tasks concurrently, and restart each after an unexpected error."""
     settle()
     async with asyncio.TaskGroup() as tasks:
-        for name, run in work.items():
+        for name, run in loops.items():
             task = _Task(f"agent-{name}", run)
             tasks.create_task(run_supervised(task), name=task.name)
 
 
-def _about(options: AgentOptions, version: str, access: ClientConfig) -> dict[str, Any]:
-    """Return what Mube's interface says about a node."""
+def _health_status(
+    options: AgentOptions, version: str, client_config: ClientConfig
+) -> dict[str, Any]:
+    """Return the body of the health port's `/status`, in Mube's format."""
     return {
         "node": options.name,
         "runtime": version.partition("://")[0],
         "version": GIT_VERSION,
         "capacity": PODS_MAX,
-        "apiServer": options.heartbeats or access.destination.address,
+        "apiServer": options.heartbeats or client_config.destination.address,
         **options.reported,
     }

@@ -11,10 +11,6 @@ from decube.parts.orchestrator.agent.eviction import (
     first_to_evict,
 )
 from decube.parts.orchestrator.agent.host_stats import used_bytes
-from decube.parts.orchestrator.agent.runtime.plan import StopContainer, StopSandbox, plan_sync
-from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
-
-from .runtime.test_plan import HEALTHY, NOW_NS, instance, sandbox
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -45,18 +41,6 @@ def test_pods_go_in_the_order_of_what_they_use_and_matter() -> None:
         order.append(found["metadata"]["name"])
         sandboxes.remove(found)
     assert order == ["greedy", "important", "modest"]
-
-
-def test_a_pod_that_was_ended_stops_whatever_its_policy() -> None:
-    target: Pod = {**pod("a", phase="Failed"), "spec": {"containers": [{"name": "a"}]}}
-    actions = plan_sync(
-        target, PodRuntimeState([sandbox()], [instance("a")]), lambda _: HEALTHY, NOW_NS
-    ).actions
-    assert isinstance(actions[0], StopContainer)
-    actions = plan_sync(
-        target, PodRuntimeState([sandbox()], [instance("a", "exited")]), lambda _: HEALTHY, NOW_NS
-    ).actions
-    assert isinstance(actions[0], StopSandbox)
 
 
 def test_without_processes_the_least_important_pod_goes() -> None:

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from decube.parts.orchestrator.agent.health import heartbeat_s_of, reported_of
+from decube.parts.orchestrator.agent.health import heartbeat_interval_s, status_overrides
 
 
 @pytest.mark.parametrize("text", ["", "often", "5", "0", "-1s"])
 def test_a_wrong_interval_is_ten_seconds(text: str) -> None:
     """An unreadable one ended the agent, and 0 sent heartbeats without a pause."""
-    assert heartbeat_s_of({"MUBELET_HEARTBEAT_INTERVAL": text}) == 10
+    assert heartbeat_interval_s({"MUBELET_HEARTBEAT_INTERVAL": text}) == 10
 
 
 def test_an_interval_has_the_notation_of_go() -> None:
-    assert heartbeat_s_of({"MUBELET_HEARTBEAT_INTERVAL": "1m30s"}) == 90
+    assert heartbeat_interval_s({"MUBELET_HEARTBEAT_INTERVAL": "1m30s"}) == 90
 
 
 @pytest.mark.parametrize("text", ["", "many", "0", "-3"])
 def test_a_wrong_capacity_is_ignored(text: str) -> None:
-    assert not reported_of({"MUBELET_CAPACITY": text, "MUBELET_RUNTIME": ""})
+    assert not status_overrides({"MUBELET_CAPACITY": text, "MUBELET_RUNTIME": ""})

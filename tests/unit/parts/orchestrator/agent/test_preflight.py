@@ -20,7 +20,7 @@ def root(tmp_path: Path) -> Path:
 
 def found(root: Path) -> str:
     problem = find_cgroup_problem(root)
-    return "" if problem is None else f"{problem.found}; {problem.remedy}"
+    return "" if problem is None else f"{problem.finding}; {problem.remedy}"
 
 
 def test_complete_cgroups_are_fine(root: Path) -> None:

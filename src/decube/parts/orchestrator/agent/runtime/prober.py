@@ -181,7 +181,11 @@ class Prober:
 def _reported_status(pod: Pod, container_id: str) -> ContainerStatus:
     """Return the entry for a container id in a pod's status, or {}."""
     status = pod.get("status", {})
-    for entry in [*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ())]:
+    entries: list[ContainerStatus] = [
+        *status.get("containerStatuses", ()),
+        *status.get("initContainerStatuses", ()),
+    ]
+    for entry in entries:
         if entry.get("containerID", "").endswith(f"/{container_id}"):
             return entry
     return {}

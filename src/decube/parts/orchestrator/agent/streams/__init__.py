@@ -1,1 +1,1 @@
-"""What clients want of containers: logs, commands, terminals and ports."""
+"""Serves `kubectl logs`, `exec`, `attach`, `port-forward` and proxy requests for local pods."""

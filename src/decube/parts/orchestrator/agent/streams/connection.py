@@ -1,4 +1,7 @@
-"""The connection to the server for one task: a line with the head of the answer, then bytes."""
+"""A stream request from an API server, and the connection on which the agent responds to it.
+
+The response is one JSON line with the status and the headers, followed by raw bytes.
+"""
 
 from __future__ import annotations
 
@@ -18,54 +21,76 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.errors import DecubeError
 
-_BYTES: Final = 1 << 16
+_READ_BYTES: Final = 1 << 16
 _OPEN_S_MAX: Final = 10.0
 
 
-class Upstream:
-    """The agent's side of a link."""
+class StreamRequest(msgspec.Struct):
+    """A client's request that an API server has forwarded, with its `query` and `headers`.
+
+    `kind` is `log`, `exec`, `attach`, `portforward`, `proxy` or `tunnel`. The last two connect to
+    `port` of the pod, with TLS if `is_secure`.
+    """
+
+    id: str
+    kind: str
+    method: str
+    pod: dict[str, str]
+    container: str
+    query: str
+    headers: dict[str, list[str]]
+    path: str = ""
+    port: int = 0
+    is_secure: bool = False
+
+
+class StreamConnection:
+    """The upgraded connection to an API server that carries one stream."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
         self.writer = writer
-        self._is_begun = False
+        self._has_sent_head = False
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, access: ClientConfig, path: str) -> AsyncIterator[Upstream]:
-        """Connect to the server. Raises `OSError` and `DecubeError`."""
-        to = access.destination
+    async def open(cls, config: ClientConfig, path: str) -> AsyncIterator[StreamConnection]:
+        """Connect to an API server and upgrade. Raises `OSError` and `DecubeError`."""
+        destination = config.destination
         async with asyncio.timeout(_OPEN_S_MAX):
             reader, writer = await asyncio.open_connection(
-                to.host, to.port, ssl=to.context, server_hostname=to.name if to.context else None
+                destination.host,
+                destination.port,
+                ssl=destination.context,
+                server_hostname=destination.name if destination.context else None,
             )
         try:
-            headers = [("host", f"{to.host}:{to.port}"), ("content-length", "0")]
-            if access.token:
-                headers.append(("authorization", f"Bearer {access.token}"))
-            writer.write(encode_request_head("POST", to.base + path, headers))
+            headers = [("host", f"{destination.host}:{destination.port}"), ("content-length", "0")]
+            if config.token:
+                headers.append(("authorization", f"Bearer {config.token}"))
+            writer.write(encode_request_head("POST", destination.base + path, headers))
             async with asyncio.timeout(_OPEN_S_MAX):
                 status, _ = await read_response_head(reader)
             if status != HTTPStatus.SWITCHING_PROTOCOLS:
-                raise Unavailable("the server does not want this stream any more")
+                raise Unavailable("the API server no longer waits for this stream")
             yield cls(reader, writer)
         finally:
             writer.close()
 
     @property
     def is_closed(self) -> bool:
-        """Whether the server has ended the link, as it does when the client has gone."""
+        """Whether the API server has closed the connection, as when its client disconnects."""
         return self.reader.at_eof() or self.writer.is_closing()
 
-    async def begin(self, status: int, headers: Sequence[tuple[str, str]]) -> None:
-        """Send how the answer to the client begins."""
-        self._is_begun = True
+    async def send_head(self, status: int, headers: Sequence[tuple[str, str]]) -> None:
+        """Send the status and headers of the response."""
+        self._has_sent_head = True
         self.writer.write(msgspec.json.encode((status, headers)) + b"\n")
         await self.writer.drain()
 
-    async def refuse(self, error: DecubeError) -> None:
-        """Answer with an error, if nothing was sent yet."""
-        if self._is_begun:
+    async def send_error(self, error: DecubeError) -> None:
+        """Respond with an error `Status`, unless the response has already started."""
+        if self._has_sent_head:
             return
         code = 404 if isinstance(error, NotFound) else mapping_of(error).http_status
         status = {
@@ -79,7 +104,7 @@ class Upstream:
         }
         body = msgspec.json.encode(status)
         length = ("content-length", str(len(body)))
-        await self.begin(code, [("content-type", "application/json"), length])
+        await self.send_head(code, [("content-type", "application/json"), length])
         await self.send(body)
 
     async def send(self, data: bytes) -> None:
@@ -88,24 +113,24 @@ class Upstream:
         await self.writer.drain()
 
 
-async def copy_both(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, upstream: Upstream
+async def pipe(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, connection: StreamConnection
 ) -> None:
-    """Pass bytes between a connection and the server until one of them ends."""
-    ways = {
-        asyncio.create_task(_copy(reader, upstream.writer), name="agent-stream-down"),
-        asyncio.create_task(_copy(upstream.reader, writer), name="agent-stream-up"),
+    """Copy bytes both ways between a local socket and the API server, until either side closes."""
+    directions = {
+        asyncio.create_task(_copy(reader, connection.writer), name="agent-stream-down"),
+        asyncio.create_task(_copy(connection.reader, writer), name="agent-stream-up"),
     }
     try:
-        await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for way in ways:
-            way.cancel()
-        await asyncio.gather(*ways, return_exceptions=True)
+        for direction in directions:
+            direction.cancel()
+        await asyncio.gather(*directions, return_exceptions=True)
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Pass bytes on until the end."""
-    while data := await reader.read(_BYTES):
+    """Copy bytes until EOF."""
+    while data := await reader.read(_READ_BYTES):
         writer.write(data)
         await writer.drain()

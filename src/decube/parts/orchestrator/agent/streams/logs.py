@@ -1,4 +1,4 @@
-"""Sends the log of a container, also while it grows."""
+"""Serves `kubectl logs` from the CRI log files, like the kubelet's `ReadLogs`."""
 
 from __future__ import annotations
 
@@ -18,117 +18,125 @@ if TYPE_CHECKING:
     from typing import BinaryIO
 
     from decube.parts.orchestrator.agent.pods.context import NodeContext
-    from decube.parts.orchestrator.agent.streams.connection import Upstream
-    from decube.parts.orchestrator.agent.streams.server import Task
+    from decube.parts.orchestrator.agent.streams.connection import StreamConnection, StreamRequest
 
-_BYTES: Final = 1 << 16
-_POLL_S: Final = 0.1
-_PLAIN: Final = [("content-type", "text/plain")]
+_READ_BYTES: Final = 1 << 16
+_POLL_INTERVAL_S: Final = 0.1
+_RESPONSE_HEADERS: Final = [("content-type", "text/plain")]
 
 
-class Wanted(NamedTuple):
-    """Which part of a log a client wants, and whether with times."""
+class LogOptions(NamedTuple):
+    """The parsed `PodLogOptions` of a request."""
 
-    follows: bool = False
+    follow: bool = False
     is_previous: bool = False
-    has_times: bool = False
+    has_timestamps: bool = False
     since: datetime | None = None
-    lines: int | None = None
-    bytes_max: int | None = None
+    tail_lines: int | None = None
+    limit_bytes: int | None = None
 
 
-def read_wanted(query: str, now: datetime) -> Wanted:
-    """Read the parameters of a request. Raises `Invalid`."""
-    found = {name: values[-1] for name, values in parse_qs(query).items()}
+def parse_log_options(query: str, now: datetime) -> LogOptions:
+    """Parse the query string of a log request. Raises `Invalid`."""
+    parameters = {name: values[-1] for name, values in parse_qs(query).items()}
 
-    def number(name: str) -> int | None:
-        text = found.get(name)
-        if text is not None and not text.isdecimal():
-            raise Invalid(f'{name} is not a number: "{text}"', field=name)
-        return None if text is None else int(text)
+    def integer(name: str) -> int | None:
+        value = parameters.get(name)
+        if value is not None and not value.isdecimal():
+            raise Invalid(f'{name} is not a number: "{value}"', field=name)
+        return None if value is None else int(value)
 
     since = None
     try:
-        if (seconds := number("sinceSeconds")) is not None:
+        if (seconds := integer("sinceSeconds")) is not None:
             since = now - timedelta(seconds=seconds)
-        elif text := found.get("sinceTime"):
-            since = datetime.fromisoformat(text).astimezone(UTC)
+        elif value := parameters.get("sinceTime"):
+            since = datetime.fromisoformat(value).astimezone(UTC)
     except (ValueError, OverflowError) as error:
-        text = found.get("sinceSeconds") or found["sinceTime"]
-        raise Invalid(f'the start of the log is not a time: "{text}"', field="sinceTime") from error
-    true = ("true", "1")
-    return Wanted(
-        follows=found.get("follow") in true,
-        is_previous=found.get("previous") in true,
-        has_times=found.get("timestamps") in true,
+        value = parameters.get("sinceSeconds") or parameters["sinceTime"]
+        raise Invalid(
+            f'the start of the log is not a time: "{value}"', field="sinceTime"
+        ) from error
+    truthy = ("true", "1")
+    return LogOptions(
+        follow=parameters.get("follow") in truthy,
+        is_previous=parameters.get("previous") in truthy,
+        has_timestamps=parameters.get("timestamps") in truthy,
         since=since,
-        lines=number("tailLines"),
-        bytes_max=number("limitBytes"),
+        tail_lines=integer("tailLines"),
+        limit_bytes=integer("limitBytes"),
     )
 
 
-async def send_log(task: Task, node: NodeContext, upstream: Upstream) -> None:
-    """Send a log. Raises `DecubeError`."""
-    wanted = read_wanted(task.query, node.clock.now())
-    runs = await node.runtime_state(task.pod["uid"])
-    run = runs.latest(task.container)
-    # While a container waits for its next run, the latest one is the previous one.
-    is_waiting = task.container in node.waiting_reasons.get(task.pod["uid"], ())
-    if run is not None and wanted.is_previous and not (is_waiting and run.state == "exited"):
-        run = runs.previous(run)
-    if run is None:
-        place = f'container "{task.container}" in pod "{task.pod["name"]}"'
-        what = "previous terminated " if wanted.is_previous else ""
-        raise NotFound(f"{what}{place} not found")
-    directory = log_directory({"metadata": task.pod}, node.config.log_root)
-    path = directory / task.container / f"{run.attempt}.log"
+async def send_log(request: StreamRequest, node: NodeContext, connection: StreamConnection) -> None:
+    """Send a container's log, and with `follow` its new lines. Raises `DecubeError`."""
+    options = parse_log_options(request.query, node.clock.now())
+    state = await node.runtime_state(request.pod["uid"])
+    instance = state.latest(request.container)
+    # While a container waits for a restart, its latest instance counts as the previous one.
+    is_waiting = request.container in node.waiting_reasons.get(request.pod["uid"], ())
+    if (
+        instance is not None
+        and options.is_previous
+        and not (is_waiting and instance.state == "exited")
+    ):
+        instance = state.previous(instance)
+    if instance is None:
+        subject = f'container "{request.container}" in pod "{request.pod["name"]}"'
+        qualifier = "previous terminated " if options.is_previous else ""
+        raise NotFound(f"{qualifier}{subject} not found")
+    directory = log_directory({"metadata": request.pod}, node.config.log_root)
+    path = directory / request.container / f"{instance.attempt}.log"
 
-    await upstream.begin(200, _PLAIN)
-    left = wanted.bytes_max
+    await connection.send_head(200, _RESPONSE_HEADERS)
+    remaining_bytes = options.limit_bytes
     with ExitStack() as files:
         file = files.enter_context(path.open("rb"))
-        file.seek(tail_offset(file, wanted.lines))
-        rest, has_ended = b"", False
+        file.seek(tail_offset(file, options.tail_lines))
+        partial_line, is_done = b"", False
         while True:
-            data = file.read(_BYTES)
-            *lines, rest = (rest + data).split(b"\n")
-            text = b"".join(shown(lines, wanted))
-            if left is not None:
-                text, left = text[:left], left - len(text[:left])
-            if text:
-                await upstream.send(text)
-            if left == 0 or (not data and (has_ended or not wanted.follows)):
+            data = file.read(_READ_BYTES)
+            *lines, partial_line = (partial_line + data).split(b"\n")
+            output = b"".join(format_lines(lines, options))
+            if remaining_bytes is not None:
+                output, remaining_bytes = (
+                    output[:remaining_bytes],
+                    remaining_bytes - len(output[:remaining_bytes]),
+                )
+            if output:
+                await connection.send(output)
+            if remaining_bytes == 0 or (not data and (is_done or not options.follow)):
                 return
             if not data:
                 if _is_rotated(file, path):
                     files.close()
                     file = files.enter_context(path.open("rb"))
                     continue
-                has_ended = upstream.is_closed or not await _is_running(node, run.id)
-                await asyncio.sleep(0 if has_ended else _POLL_S)
+                is_done = connection.is_closed or not await _is_running(node, instance.id)
+                await asyncio.sleep(0 if is_done else _POLL_INTERVAL_S)
 
 
-async def _is_running(node: NodeContext, run_id: str) -> bool:
+async def _is_running(node: NodeContext, container_id: str) -> bool:
     try:
-        return await node.runtime.exit_of(run_id) is None
+        return await node.runtime.exit_of(container_id) is None
     except NotFound:
         return False
 
 
 def _is_rotated(file: BinaryIO, path: Path) -> bool:
-    """Return whether the runtime has begun a new file, and nothing is left in the old one."""
-    with suppress(FileNotFoundError):  # It is renamed before that.
+    """Return whether a log was rotated, and the open file has been read to its end."""
+    with suppress(FileNotFoundError):  # The new file may not exist yet.
         new, old = path.stat(), os.fstat(file.fileno())
         return new.st_ino != old.st_ino and file.tell() >= old.st_size
     return False
 
 
-def shown(lines: list[bytes], wanted: Wanted) -> Iterator[bytes]:
-    """Return the texts of lines in a log file: `TIME STREAM TAG TEXT`."""
+def format_lines(lines: list[bytes], options: LogOptions) -> Iterator[bytes]:
+    """Yield the client's output for log lines of the form `TIMESTAMP STREAM TAG TEXT`."""
     for line in lines:
-        time, _, tag, text = line.split(b" ", 3)
-        # The runtime writes the time of the machine's zone.
-        if wanted.since and datetime.fromisoformat(time.decode()) < wanted.since:
+        timestamp, _, tag, text = line.split(b" ", 3)
+        # The runtime writes timestamps in the host's time zone.
+        if options.since and datetime.fromisoformat(timestamp.decode()) < options.since:
             continue
-        start = time + b" " if wanted.has_times else b""
-        yield start + text + (b"" if tag.startswith(b"P") else b"\n")
+        prefix = timestamp + b" " if options.has_timestamps else b""
+        yield prefix + text + (b"" if tag.startswith(b"P") else b"\n")

@@ -1,9 +1,14 @@
-"""Passes an HTTP request of a client, or a connection of the server, on to a port of a pod."""
+"""Proxies streams to a port of a pod, or to the container runtime's streaming server.
+
+For `exec`, `attach` and port forwarding, the runtime returns a local URL that speaks WebSocket and
+SPDY. The agent replays the client's upgrade request there, and then only copies bytes.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from http import HTTPStatus
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, urlsplit
@@ -16,145 +21,143 @@ from decube.kit.http.messages import (
     encode_request_head,
     read_response_head,
 )
-from decube.parts.orchestrator.agent.streams.connection import copy_both
+from decube.parts.orchestrator.agent.streams.connection import pipe
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.context import NodeContext
-    from decube.parts.orchestrator.agent.streams.connection import Upstream
-    from decube.parts.orchestrator.agent.streams.server import Task
+    from decube.parts.orchestrator.agent.streams.connection import StreamConnection, StreamRequest
 
 _CONNECT_S_MAX: Final = 10.0
 _HEAD_S_MAX: Final = 300.0
-_SWITCHING: Final = 101
+_DROPPED_HEADERS: Final = ("content-length", "transfer-encoding", "date")
 
 
-async def pass_request(task: Task, node: NodeContext, upstream: Upstream) -> None:
-    """Send the request, and then the answer of the pod. Raises `DecubeError`.
+async def proxy_http(
+    request: StreamRequest, node: NodeContext, connection: StreamConnection
+) -> None:
+    """Forward an HTTP request to a pod, and stream its response back. Raises `DecubeError`.
 
-    The version is 1.0, so the answer has no chunks and ends with its connection.
+    The request is HTTP/1.0, so the response is not chunked and ends with its connection.
     """
-    target = f"{task.path}?{task.query}" if task.query else task.path
+    target = f"{request.path}?{request.query}" if request.query else request.path
     request_headers = [
-        ("host", f"{task.pod['name']}:{task.port}"),
-        *((name, value) for name, values in task.headers.items() for value in values),
+        ("host", f"{request.pod['name']}:{request.port}"),
+        *((name, value) for name, values in request.headers.items() for value in values),
     ]
-    reader, writer = await _connect(task, node)
+    reader, writer = await _connect(request, node)
     try:
-        writer.write(encode_request_head(task.method, target, request_headers, "HTTP/1.0"))
-        length = int(task.headers.get("content-length", ["0"])[0])
-        writer.write(await upstream.reader.readexactly(length))
+        writer.write(encode_request_head(request.method, target, request_headers, "HTTP/1.0"))
+        length = int(request.headers.get("content-length", ["0"])[0])
+        writer.write(await connection.reader.readexactly(length))
         await writer.drain()
         try:
             async with asyncio.timeout(_HEAD_S_MAX):
-                status, headers = await read_head(reader)
+                status, headers = await _read_head(reader)
         except (OSError, EOFError, MalformedMessage) as error:
-            text = f"port {task.port} of pod {task.pod['name']} gives no answer in HTTP"
-            raise Unavailable(text) from error
-        await upstream.begin(status, headers)
-        # The second way ends when the client has gone, also if the pod is silent.
-        await copy_both(reader, writer, upstream)
+            message = f"port {request.port} of pod {request.pod['name']} does not respond with HTTP"
+            raise Unavailable(message) from error
+        await connection.send_head(status, headers)
+        # Also reading from the client detects its disconnect while the pod sends nothing.
+        await pipe(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()
 
 
-async def pass_bytes(task: Task, node: NodeContext, upstream: Upstream) -> None:
-    """Connect the server with a port of a pod until one of them ends. Raises `DecubeError`."""
-    reader, writer = await _connect(task, node)
+async def tunnel_tcp(
+    request: StreamRequest, node: NodeContext, connection: StreamConnection
+) -> None:
+    """Connect the API server to a port of a pod until either side closes. Raises `DecubeError`."""
+    reader, writer = await _connect(request, node)
     try:
-        await upstream.begin(_SWITCHING, ())
-        await copy_both(reader, writer, upstream)
+        await connection.send_head(HTTPStatus.SWITCHING_PROTOCOLS, ())
+        await pipe(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()
 
 
 async def _connect(
-    task: Task, node: NodeContext
+    request: StreamRequest, node: NodeContext
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Connect to the port of a task. Raises `DecubeError`."""
-    address = await _address(task, node)
+    """Connect to the requested port of a pod. Raises `DecubeError`."""
+    address = await _pod_ip(request, node)
     try:
         async with asyncio.timeout(_CONNECT_S_MAX):
             return await asyncio.open_connection(
                 address,
-                task.port,
+                request.port,
                 limit=HEAD_BYTES_MAX,
-                ssl=insecure_tls_context() if task.is_secure else None,
+                ssl=insecure_tls_context() if request.is_secure else None,
             )
     except (OSError, TimeoutError) as error:
-        text = f"pod {task.pod['name']} does not answer on port {task.port}"
-        raise Unavailable(text) from error
+        message = f"pod {request.pod['name']} does not respond on port {request.port}"
+        raise Unavailable(message) from error
 
 
-async def _address(task: Task, node: NodeContext) -> str:
-    """Return the address of a pod. Raises `Unavailable`, and `Denied` for one of this machine."""
-    runs = await node.runtime_state(task.pod["uid"])
-    if runs.ready_sandbox is None:
-        raise Unavailable(f"pod {task.pod['name']} does not run")
-    found = await node.runtime.sandbox_ips(runs.ready_sandbox.id)
-    address = next(iter(found), node.address)
-    known = ip_address(address)
-    if known.is_loopback or known.is_link_local or known.is_unspecified:
+async def _pod_ip(request: StreamRequest, node: NodeContext) -> str:
+    """Return a pod's IP. Raises `Unavailable`, or `Denied` for a loopback or link-local address."""
+    state = await node.runtime_state(request.pod["uid"])
+    if state.ready_sandbox is None:
+        raise Unavailable(f"pod {request.pod['name']} does not run")
+    ips = await node.runtime.sandbox_ips(state.ready_sandbox.id)
+    address = next(iter(ips), node.address)
+    parsed = ip_address(address)
+    if parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified:
         raise Denied(f"the address {address} is not one of a pod")
     return address
 
 
-# MERGED Connects a client with the container runtime, for commands, terminals and ports.
-# MERGED
-# MERGED The runtime offers an address on this machine that speaks WebSocket and SPDY like the client. So the
-# MERGED agent repeats the client's request there, and passes all bytes on.
-
-_OWN: Final = ("content-length", "transfer-encoding", "date")
-
-
-async def connect_runtime(task: Task, node: NodeContext, upstream: Upstream) -> None:
-    """Serve `exec`, `attach` and port-forward. Raises `DecubeError`."""
-    parts = urlsplit(await _address(task, node))
-    target = f"{parts.path}?{parts.query}" if parts.query else parts.path
-    is_websocket = "sec-websocket-key" in task.headers
+async def proxy_to_runtime(
+    request: StreamRequest, node: NodeContext, connection: StreamConnection
+) -> None:
+    """Serve `exec`, `attach` or port forwarding through the runtime. Raises `DecubeError`."""
+    url = urlsplit(await _streaming_url(request, node))
+    target = f"{url.path}?{url.query}" if url.query else url.path
+    is_websocket = "sec-websocket-key" in request.headers
     headers = [
-        ("host", parts.netloc),
+        ("host", url.netloc),
         ("connection", "Upgrade"),
         ("upgrade", "websocket" if is_websocket else "SPDY/3.1"),
-        *((name, value) for name, values in task.headers.items() for value in values),
+        *((name, value) for name, values in request.headers.items() for value in values),
     ]
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port, limit=HEAD_BYTES_MAX)
+    reader, writer = await asyncio.open_connection(url.hostname, url.port, limit=HEAD_BYTES_MAX)
     try:
-        writer.write(encode_request_head(task.method, target, headers))
-        await upstream.begin(*await read_head(reader))
-        await copy_both(reader, writer, upstream)
+        writer.write(encode_request_head(request.method, target, headers))
+        await connection.send_head(*await _read_head(reader))
+        await pipe(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()
 
 
-async def read_head(reader: asyncio.StreamReader) -> tuple[int, list[tuple[str, str]]]:
-    """Read the status of an answer, and the headers for the client."""
+async def _read_head(reader: asyncio.StreamReader) -> tuple[int, list[tuple[str, str]]]:
+    """Read a response's status, and the headers that are passed on to the client."""
     status, headers = await read_response_head(reader)
-    return status, [(name, value) for name, value in headers if name and name.lower() not in _OWN]
+    return status, [
+        (name, value) for name, value in headers if name and name.lower() not in _DROPPED_HEADERS
+    ]
 
 
-async def _address(task: Task, node: NodeContext) -> str:
-    """Return the runtime's address for a task."""
-    runs, query = await node.runtime_state(task.pod["uid"]), parse_qs(task.query)
-    if runs.ready_sandbox is None:
-        raise Unavailable(f"pod {task.pod['name']} does not run")
-    if task.kind == "portforward":
-        return await node.runtime.port_forward_url(runs.ready_sandbox.id)
-    run = runs.latest(task.container)
-    if run is None or run.state != "running":
-        raise NotFound(f"container {task.container} of pod {task.pod['name']} does not run")
+async def _streaming_url(request: StreamRequest, node: NodeContext) -> str:
+    """Return the runtime's streaming URL for a request."""
+    state, query = await node.runtime_state(request.pod["uid"]), parse_qs(request.query)
+    if state.ready_sandbox is None:
+        raise Unavailable(f"pod {request.pod['name']} does not run")
+    if request.kind == "portforward":
+        return await node.runtime.port_forward_url(state.ready_sandbox.id)
+    instance = state.latest(request.container)
+    if instance is None or instance.state != "running":
+        raise NotFound(f"container {request.container} of pod {request.pod['name']} does not run")
 
-    def wants(name: str) -> bool:
+    def is_set(name: str) -> bool:
         return query.get(name, ["false"])[-1].lower() in ("true", "1")
 
-    has_terminal = wants("tty")
-    wanted = {
-        "has_tty": has_terminal,
-        "has_stdin": wants("stdin"),
-        "has_stdout": wants("stdout"),
-        # A terminal has one output.
-        "has_stderr": wants("stderr") and not has_terminal,
-    }
-    return await node.runtime.streaming_url(run.id, query.get("command"), **wanted)
+    return await node.runtime.streaming_url(
+        instance.id,
+        query.get("command"),
+        has_tty=is_set("tty"),
+        has_stdin=is_set("stdin"),
+        has_stdout=is_set("stdout"),
+        has_stderr=is_set("stderr") and not is_set("tty"),  # A TTY merges stderr into stdout.
+    )

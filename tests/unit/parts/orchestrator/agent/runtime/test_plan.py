@@ -174,6 +174,12 @@ def test_a_failed_init_container_can_end_the_pod() -> None:
     assert actions(target, instance("one", "exited", 1)) == ["end"]
 
 
+def test_an_evicted_pod_stops_whatever_its_policy() -> None:
+    target: Pod = {**pod("a"), "status": {"phase": "Failed"}}
+    assert actions(target, instance("a")) == ["stop a"]
+    assert actions(target, instance("a", "exited")) == ["end"]
+
+
 def test_an_ephemeral_container_starts_once_and_does_not_wait() -> None:
     target = pod("a", inits=({"name": "broken"},))
     target["spec"]["ephemeralContainers"] = [{"name": "shell"}]

@@ -12,7 +12,7 @@ from decube.containers.types import Image
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.agent.garbage_collection import _rotate, images_to_remove
 from decube.parts.orchestrator.agent.runtime.logs import tail_offset
-from decube.parts.orchestrator.agent.streams.logs import read_wanted, shown
+from decube.parts.orchestrator.agent.streams.logs import format_lines, parse_log_options
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -35,7 +35,7 @@ LINES = [
     ],
 )
 def test_texts_without_what_the_runtime_adds(query: str, text: bytes) -> None:
-    assert b"".join(shown(LINES, read_wanted(query, NOW))) == text
+    assert b"".join(format_lines(LINES, parse_log_options(query, NOW))) == text
 
 
 def test_times_of_a_log_can_have_any_zone() -> None:
@@ -44,13 +44,13 @@ def test_times_of_a_log_can_have_any_zone() -> None:
         b"2026-01-02T05:04:01.5+02:00 stdout F old",
         b"2026-01-01T22:04:04.123456789-05:00 stdout F new",
     ]
-    assert b"".join(shown(lines, read_wanted("sinceSeconds=2", NOW))) == b"new\n"
+    assert b"".join(format_lines(lines, parse_log_options("sinceSeconds=2", NOW))) == b"new\n"
 
 
 def test_wrong_parameters_are_refused() -> None:
     for query in ("tailLines=x", "sinceTime=yesterday", "limitBytes=-1", f"sinceSeconds={10**12}"):
         with pytest.raises(Invalid):
-            read_wanted(query, NOW)
+            parse_log_options(query, NOW)
 
 
 @pytest.mark.parametrize("number", [0, 1, 2, 3, 5_000, 20_000])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,6 +14,9 @@ from decube.parts.orchestrator.model.local_volumes import (
     local_volume_metadata,
 )
 
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeSpec
+
 RECORD = VolumeRecord(generation=3, claim_uid="claim", pod_uid="pod")
 
 
@@ -24,14 +27,14 @@ def volume(
     deleted: str = "",
     generation: int = 3,
     state: DirectoryState = DirectoryState.PRESENT,
-) -> dict[str, Any]:
+) -> PersistentVolume:
     """Return a volume. `deleted` is "volume", or the uid of a claim."""
     metadata = local_volume_metadata("one", "data", state, generation)
     if deleted == "volume":
         metadata["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     elif deleted:
         metadata["annotations"][DELETED_CLAIM] = deleted
-    spec = {
+    spec: PersistentVolumeSpec = {
         "persistentVolumeReclaimPolicy": policy,
         "claimRef": {"namespace": "default", "name": "data", "uid": "claim"},
         "capacity": {"storage": "1Mi"},
@@ -55,7 +58,7 @@ def volume(
         (volume("Released", deleted="claim", generation=2), DirectoryState.KEPT),
     ],
 )
-def test_what_deletes_a_directory(item: dict[str, Any], expected: DirectoryState) -> None:
+def test_what_deletes_a_directory(item: PersistentVolume, expected: DirectoryState) -> None:
     assert plan_volume(item, RECORD, exists=True).state == expected
 
 
