@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 from typing_extensions import ReadOnly, TypedDict
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import ObjectMeta, OwnerReference
+    from collections.abc import Collection, Mapping
+
+    from decube.parts.orchestrator.model.api import ObjectMeta, ObjectReference, OwnerReference
 
 Object = dict[str, Any]
 """An object without a static type, like `Unstructured`: for storage, patches, custom resources."""
@@ -24,6 +26,7 @@ class TypedObject(TypedDict, total=False):
 AnyObject: TypeAlias = TypedObject | Object
 ObjectKey: TypeAlias = tuple[str, str]
 """The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
+ObjectT = TypeVar("ObjectT", bound=AnyObject)
 
 
 def metadata_of(item: AnyObject) -> ObjectMeta:
@@ -83,3 +86,46 @@ def controller_reference(owner: AnyObject) -> OwnerReference:
         "controller": True,
         "blockOwnerDeletion": True,
     }
+
+
+def object_reference(obj: AnyObject) -> ObjectReference:
+    """Return the kind, namespace, name and uid of a namespaced object, as in `targetRef`."""
+    namespace, name = key_of(obj)
+    return {"kind": obj["kind"], "namespace": namespace, "name": name, "uid": uid_of(obj)}
+
+
+def has_finalizer(obj: AnyObject, finalizer: str) -> bool:
+    """Return whether `metadata.finalizers` contains a finalizer."""
+    return finalizer in (metadata_of(obj).get("finalizers") or ())
+
+
+def with_metadata(obj: ObjectT, fields: ObjectMeta) -> ObjectT:
+    """Return a shallow copy of an object in which these fields of `metadata` are replaced."""
+    return cast(ObjectT, {**obj, "metadata": {**metadata_of(obj), **fields}})
+
+
+def with_annotations(obj: ObjectT, annotations: Mapping[str, str]) -> ObjectT:
+    """Return a shallow copy of an object with these annotations added."""
+    return with_metadata(obj, {"annotations": {**annotations_of(obj), **annotations}})
+
+
+def with_finalizer(obj: ObjectT, finalizer: str) -> ObjectT:
+    """Return an object with a finalizer added, like `controllerutil.AddFinalizer`."""
+    if has_finalizer(obj, finalizer):
+        return obj
+    return with_metadata(obj, {"finalizers": [*metadata_of(obj).get("finalizers", ()), finalizer]})
+
+
+def without_finalizer(obj: ObjectT, finalizer: str) -> ObjectT:
+    """Return an object with a finalizer removed, like `controllerutil.RemoveFinalizer`."""
+    if not has_finalizer(obj, finalizer):
+        return obj
+    finalizers = [name for name in metadata_of(obj)["finalizers"] if name != finalizer]
+    return with_metadata(obj, {"finalizers": finalizers})
+
+
+def without_owners(obj: ObjectT, uids: Collection[str]) -> ObjectT:
+    """Return a shallow copy of an object without the owner references that have these uids."""
+    owners = metadata_of(obj).get("ownerReferences", ())
+    kept = [owner for owner in owners if owner["uid"] not in uids]
+    return with_metadata(obj, {"ownerReferences": kept})

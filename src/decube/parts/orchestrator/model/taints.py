@@ -9,7 +9,7 @@ from decube.model.selector import Operator, Requirement
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.api import Taint, Toleration
+    from decube.parts.orchestrator.model.api import Node, Taint, Toleration
 
 TAINT_NOT_READY: Final = "node.kubernetes.io/not-ready"
 TAINT_UNREACHABLE: Final = "node.kubernetes.io/unreachable"
@@ -54,3 +54,13 @@ def untolerated_taints(taints: Iterable[Taint], tolerations: Iterable[Toleration
         for taint in taints
         if taint.get("effect") in _BLOCKING_EFFECTS and find_toleration(tolerations, taint) is None
     ]
+
+
+def taints_of(node: Node) -> list[Taint]:
+    """Return `spec.taints` of a node."""
+    return node.get("spec", {}).get("taints", [])
+
+
+def is_out_of_service(node: Node) -> bool:
+    """Return whether a node has the `out-of-service` taint, which marks a non-graceful shutdown."""
+    return any(taint["key"] == TAINT_OUT_OF_SERVICE for taint in taints_of(node))
