@@ -38,7 +38,7 @@ def log_warnings(
 
 
 def report_ready(info: NodeInfo, settings: Settings, data_directory: Path, store: str) -> None:
-    """Report the addresses: as text on a terminal, else as an event of the log."""
+    """Report the listen addresses: as a table on a terminal, otherwise as a log event."""
     if not sys.stdout.isatty():
         _log.info(
             "ready",

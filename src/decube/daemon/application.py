@@ -1,4 +1,4 @@
-"""The application on a store: its parts, the REST and gRPC APIs, and background tasks.
+"""Builds everything above the store: the parts, their listeners, and background tasks.
 
 `boot` imports this module in a thread, after the etcd port is open, so the imports here do not
 delay the store's clients.
@@ -78,7 +78,7 @@ _DAY_S = 24 * 60 * 60
 
 
 class Application(NamedTuple):
-    """Everything above the store. Start `tasks` once the listeners are open."""
+    """The running parts of a server. Start `tasks` once the listeners are open."""
 
     parts: tuple[Part, ...]
     tasks: tuple[Task, ...]

@@ -66,12 +66,12 @@ def choose(configured: str, environment: Mapping[str, str]) -> Path:
 
 
 def contents(path: Path) -> Iterator[Path]:
-    """Return the entries of a directory, without those that its file system created."""
+    """Return the entries of a directory, except `lost+found` and the like."""
     return (entry for entry in path.iterdir() if entry.name not in _FILE_SYSTEM_NAMES)
 
 
 class DataDirectory:
-    """A data directory that is locked for this process during the context."""
+    """A context manager that creates the data directory and holds its lock."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

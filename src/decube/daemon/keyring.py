@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.keyring")
 
 
 async def open_keyring(node: NodeState, backend: Backend, data_directory: Path) -> ServerKeyring:
-    """Unlock the keyring, and tie health and promotions to it. Raises like `ServerKeyring.open`."""
+    """Unlock the keyring, and make health and promotions depend on it."""
     keyring = ServerKeyring(node.settings, backend, data_directory)
     await keyring.open()
     node.keyring_problem = keyring.problem

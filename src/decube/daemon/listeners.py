@@ -72,7 +72,7 @@ _PRIVILEGED: Final = 1024
 
 
 class Listeners:
-    """The open listeners. Used on one event loop."""
+    """Opens the listeners of a server, and drains them together."""
 
     def __init__(
         self,
@@ -91,7 +91,7 @@ class Listeners:
         self._owner_token = secrets.token_urlsafe(32)
 
     async def open_peers(self, store: EmbeddedStore) -> Membership:
-        """Set the replication role and open the peers' listener. Raises `StartFailure`."""
+        """Start replication, and open its listener for peers. Raises `StartFailure`."""
         from decube.parts.replication.membership import (  # noqa: PLC0415 - see above
             Membership,
             replication_options,

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class LeadershipSource(Protocol):
-    """A source of the current leader."""
+    """Reports which server is the leader."""
 
     @property
     def is_leader(self) -> bool:
@@ -55,7 +55,7 @@ class NoLeaderYet:
 
 
 class ReplicationSource(Protocol):
-    """A source of the server's role in replication."""
+    """Reports the server's replication state."""
 
     def current_state(self) -> ReplicationState:
         """Return the current state without reading files."""
@@ -63,10 +63,10 @@ class ReplicationSource(Protocol):
 
 
 class HealthSource(Protocol):
-    """A source of the health of the server's own store."""
+    """Reports the health of the server's store."""
 
     def stopped(self) -> str:
-        """Return the reason why it accepts no writes, "" while it does."""
+        """Return why the store accepts no writes, or "" if it does."""
         ...
 
     def alarm(self) -> str:
@@ -99,7 +99,7 @@ class NodeState:
         self.etcd_address = ",".join(settings.store.endpoints)
 
     def advertise(self, name: ListenerName, bound: Address) -> str:
-        """Return the address by which others reach a listener, with https:// if it has TLS."""
+        """Return the advertised address of a listener, with https:// if it has TLS."""
         settings = self.settings
         mapped = {
             "etcd": settings.node.advertise_address,
@@ -144,7 +144,7 @@ class NodeState:
 
 
 def with_scheme(address: str) -> str:
-    """Return an address with a scheme."""
+    """Prefix an address with `http://`, unless it has a scheme."""
     return address if "://" in address else f"http://{address}"
 
 

@@ -54,7 +54,7 @@ Revocation = asyncio.Future[DecubeError]
 
 @dataclass(slots=True)
 class _Group:
-    """The streams of one credential. `due` maps unauthorized streams to when they became due."""
+    """The streams of one credential. `due` has those that await authorization, and since when."""
 
     permits: dict[Revocation, Permit] = field(default_factory=dict)
     due: dict[Revocation, float] = field(default_factory=dict)
@@ -93,7 +93,7 @@ class OpenStreams:
             self._has_streams.clear()
 
     async def run(self) -> None:
-        """Start a round at each interval. A check that waits does not delay the next round."""
+        """Revalidate all streams at each interval. A slow check does not delay the next round."""
         async with asyncio.TaskGroup() as tasks:
             while True:
                 await self._has_streams.wait()

@@ -66,7 +66,7 @@ _OK: Final = 200
 
 
 def index_page(node: NodeInfo, reason: str) -> Response:
-    """Return the page; `reason` says why the server is unhealthy, "" if it is healthy."""
+    """Render the index page. `reason` says why the server is unhealthy, or is ""."""
     width = max(len(command) for command, _ in COMMANDS)
     nonce = _IDS.token()
     base_path = f"web/{version()}"

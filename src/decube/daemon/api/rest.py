@@ -40,7 +40,7 @@ _SYSTEM_CLOCK = SystemClock()
 
 
 class Index(msgspec.Struct, frozen=True, kw_only=True):
-    """The paths to start with."""
+    """The response of `GET /`: the version, and links to the other entry points."""
 
     name: str = "DeCube"
     version: str
@@ -52,7 +52,7 @@ class Index(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Health(msgspec.Struct, frozen=True):
-    """The state of the server; `reason` says why it is unhealthy.
+    """The response of `GET /health`. `reason` says why the server is unhealthy.
 
     `role`, `term`, `lag_seconds` and `has_copy` are present only with replication.
     """
@@ -84,7 +84,7 @@ class NodeRoutes:
         ignores_query=True,
     )
     async def get_index(self, scope: Scope) -> ASGIApp:
-        """Get the paths to start with.
+        """Get the version, and links to the API's entry points.
 
         Browsers, which prefer `text/html`, get a page with links.
         """

@@ -65,7 +65,7 @@ class Backend(NamedTuple):
 async def open_backend(
     directory: DataDirectory, listeners: Listeners, node: NodeState, resources: AsyncExitStack
 ) -> Backend:
-    """Open the store, and for an embedded store the ports that the Rust core serves."""
+    """Open the store. For an embedded store, also open the etcd and replication listeners."""
     settings = node.settings
     if settings.store.backend == "cluster":
         from decube.daemon.backends.cluster import open_cluster  # noqa: PLC0415 - only this backend

@@ -46,7 +46,7 @@ _SYSTEM_CLOCK: Final = SystemClock()
 
 
 async def open_cluster(directory: Path, node: NodeState, resources: AsyncExitStack) -> RemoteStore:
-    """Run the member until `resources` close, and return the store once it can be written.
+    """Start the local etcd member and connect once the cluster has a leader.
 
     Raises `StartFailure` if the data directory belongs to an embedded store.
     """
@@ -159,7 +159,7 @@ class ClusterHealth:
         return ""
 
     def _reason(self, fallback: str) -> str:
-        """Prefer the manager's reason, which names the machine and the cause."""
+        """Return the manager's reason, which names the machine and the cause, or `fallback`."""
         return self._manager.context.machines.metadata.reason or fallback
 
     async def _poll_alarm(self) -> str:

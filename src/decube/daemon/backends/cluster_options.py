@@ -151,7 +151,7 @@ def surroundings(
 
 
 def client_tls(settings: Settings, derived: ClusterTls | None) -> ClientTls | None:
-    """Return the certificates for connections to etcd: those of `store`, or the server's own."""
+    """Return the client certificate for etcd: derived, from `store`, or the server's own."""
     if derived is not None:
         return derived.files.client
     tls = tls_of(settings, "etcd")

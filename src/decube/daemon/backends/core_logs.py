@@ -43,7 +43,7 @@ class CoreLogRelay:
             forward(*self._buffered.popleft())
 
     def close(self) -> None:
-        """Forward the last events."""
+        """Flush the remaining events and stop collecting."""
         if self._logs is not None:
             self._logs.close()
 

@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 
 
 def log_directories(settings: Settings, data_directory: Path) -> tuple[Path, Path]:
-    """Return the directories of the log and of the checkpoints."""
+    """Return the directories of the write-ahead log and of the checkpoints."""
     checkpoints = Path(settings.etcd.data_dir or data_directory / "etcd").expanduser()
     log = Path(settings.etcd.wal_dir or checkpoints / "wal").expanduser()
     return log.absolute(), checkpoints.absolute()
 
 
 def find_log_directory(directory: Path) -> Path:
-    """Return the directory of a store's log. `directory` is that one, or the data directory.
+    """Find the write-ahead log, given a data directory or the log's own directory.
 
     Raises `NotFound` if there is no log.
     """

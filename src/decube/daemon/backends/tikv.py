@@ -31,7 +31,7 @@ _TAKEOVER_S_MAX: Final = 4.0
 async def open_tikv(
     node: NodeState, listeners: Listeners, resources: AsyncExitStack
 ) -> RemoteStore:
-    """Open the port and connect to it. Raises `StartFailure`."""
+    """Serve etcd's API on TiKV, and connect to it as a client. Raises `StartFailure`."""
     settings = node.settings
     port = await listeners.open_etcd(lambda listener: _open_port(settings, listener))
     resources.push_async_callback(port.stop)

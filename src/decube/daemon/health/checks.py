@@ -41,7 +41,7 @@ def unhealthy_reason(server: NodeInfoSource, excluded: str) -> str:
 
 
 class StoreHealth:
-    """Reads the state of the store in this process. It is cheap and never blocks."""
+    """The health of an embedded store. Its methods are cheap and never block."""
 
     def __init__(self, store: EmbeddedStore) -> None:
         self._store = store

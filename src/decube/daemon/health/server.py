@@ -36,7 +36,7 @@ class HealthSocket:
         self._server = server
 
     async def run(self) -> None:
-        """Serve. Without a socket, for example on a FAT volume, only health checks fail."""
+        """Serve until cancelled. If the file system has no sockets (FAT), only log a warning."""
         path = self._directory / SOCKET_FILE
         try:
             listener = private_socket(path)

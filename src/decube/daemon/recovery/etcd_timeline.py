@@ -64,7 +64,7 @@ class EtcdTimeline:
         self._recovery_lock = asyncio.Lock()
 
     async def run(self, has_credentials: Callable[[], bool]) -> None:
-        """Check regularly until cancelled, also on a server without jobs and the orchestrator."""
+        """Check for a restore periodically, also on a server without jobs and the orchestrator."""
         while True:
             with suppress(DecubeError):  # other parts report a store that is down
                 await self.check(record=has_credentials())

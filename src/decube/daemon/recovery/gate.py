@@ -37,7 +37,7 @@ class GatedStore(DelegatingStore):
         self._writes = 0
 
     async def pause(self) -> None:
-        """Hold new calls, and return when the transactions in flight have ended."""
+        """Block new calls, and wait until the transactions in flight have ended."""
         self._open.clear()
         self._idle.clear()
         if self._writes:
@@ -46,7 +46,7 @@ class GatedStore(DelegatingStore):
                     await self._idle.wait()
 
     def resume(self) -> None:
-        """Continue after `pause`."""
+        """Unblock the calls that `pause` blocked."""
         self._open.set()
 
     def _call(self, operation: str, call: Callable[[Store], Pending[Result]]) -> Pending[Result]:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class NewerSnapshots(NamedTuple):
-    """The snapshots of one store in a location. `warn` gets the errors of unreadable ones."""
+    """Finds newer snapshots of a store in a location. `warn` receives their read errors."""
 
     snapshots: SnapshotIndex
     cluster_id: str

@@ -41,7 +41,7 @@ _log = structlog.get_logger("decube.recovery")
 
 
 class RowCollector:
-    """Collects the rows that the plans read, from a store, a dump or a log.
+    """Collects the keys and values that recovery plans need, from a store, dump or log.
 
     For later data, `restored` are the keys of the restored rows. Without the `encryption` of a
     Secret, each change of it counts as the end of the tokens that are bound to it.
@@ -93,7 +93,7 @@ class RowCollector:
 
 
 def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPlan:
-    """Return all corrections for a rollback. `end_tokens` revokes those of service accounts."""
+    """Plan all repairs after a rollback. `end_tokens` revokes service account tokens."""
     plan = RecoveryPlan()
     jobs.plan_jobs(rollback, plan)
     if rollback.cause == "restore":
@@ -111,7 +111,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
 
 
 async def apply_plan(plan: RecoveryPlan, write: Write, condition: Compare | None = None) -> None:
-    """Write a plan. Raises `Conflict` if `condition` fails, and what the store raises."""
+    """Write a plan in batches. Raises `Conflict` if `condition` fails, and store errors."""
     compares = () if condition is None else (condition,)
     for operations in _batches(plan.writes):
         if not (await write(Txn(compares=compares, success=operations))).succeeded:
@@ -119,7 +119,10 @@ async def apply_plan(plan: RecoveryPlan, write: Write, condition: Compare | None
 
 
 def _batches(writes: Mapping[bytes, bytes | None]) -> Iterator[tuple[Operation, ...]]:
-    """Yield puts before deletions, so that a crash loses no moved row, and the timeline last."""
+    """Split writes into transactions: puts before deletions, and the timeline last.
+
+    In this order a crash loses no moved key.
+    """
     batch: list[Operation] = []
     size_bytes = 0
     for key in sorted(writes, key=lambda key: (key == TIMELINE_KEY, writes[key] is None)):

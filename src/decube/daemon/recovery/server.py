@@ -99,7 +99,7 @@ class ServerRecovery:
         )
 
     async def finish_interrupted(self) -> None:
-        """Complete the recovery of a killed server. Raises what the store raises."""
+        """Complete a recovery that a crash interrupted, if `recovery.pending` exists."""
         if not self._file.exists():
             return
         try:

@@ -45,7 +45,7 @@ class Applied(NamedTuple):
 
 
 class Policies:
-    """The roles and bindings of a store."""
+    """Reads and writes the RBAC roles and bindings of a store."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows, control: AccessControl) -> None:
         self._store = store

@@ -45,7 +45,7 @@ _GROUPS: Final[Mapping[str, str]] = {
 
 
 class Tokens:
-    """The bearer tokens of a store."""
+    """Creates, lists and revokes the bearer tokens of a store."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows, control: AccessControl) -> None:
         self._store = store

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class KeysPart(Part):
-    """Keys and values."""
+    """The part that serves raw keys and values over REST."""
 
     def __init__(self, store: Store, guard: Guard) -> None:
         self._store = store

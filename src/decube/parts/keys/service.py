@@ -42,7 +42,7 @@ class KeyPage(NamedTuple):
 
 
 class Keys:
-    """The keys of a store."""
+    """Lists, reads and writes raw keys of a store."""
 
     def __init__(self, store: Store) -> None:
         self._store = store

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class LeasesPart(Part):
-    """Named leases of a store."""
+    """The part that serves named leases over REST and gRPC."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows) -> None:
         self._leases = Leases(store, unreadable)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class PodsPart(Part):
-    """Pods of a store."""
+    """The part that serves pods over REST and gRPC."""
 
     def __init__(
         self, store: Store, unreadable: UnreadableRows, real_pods: RealPods | None = None

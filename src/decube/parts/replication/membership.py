@@ -147,7 +147,7 @@ class Membership:
         return await self._own.restore(pieces)
 
     def check_copy(self) -> None:
-        """Raise `Conflict` on a standby that never got a copy of the data."""
+        """Raise `Conflict` on a standby that has never received the primary's data."""
         state = self.current_state()
         if state.missing and state.revision <= EMPTY_STORE_REVISION:
             raise Conflict(
@@ -167,7 +167,7 @@ class Membership:
         )
 
     async def follow_role(self) -> bool:
-        """Make the store forward as the current role requires.
+        """Point the store's forwarding at the current primary.
 
         Returns whether the primary is known. On the primary there is nothing to forward.
         """

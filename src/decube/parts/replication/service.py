@@ -62,7 +62,7 @@ class Replicator(Protocol):
 
 
 class Roles:
-    """Shows and changes the role of one server. `replicator` is None for a server without one."""
+    """Reports and changes a server's replication role. `replicator` is None without one."""
 
     def __init__(self, store: Store, replicator: Replicator | None) -> None:
         self._store = store

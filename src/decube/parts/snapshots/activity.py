@@ -136,7 +136,7 @@ class Activity:
 
 
 class Activities:
-    """The activities of a server, the newest last."""
+    """The running and recent snapshot operations of a server, the newest last."""
 
     def __init__(self) -> None:
         self._all: list[Activity] = []

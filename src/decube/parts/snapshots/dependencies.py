@@ -56,7 +56,7 @@ class Recovery(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerRole:
-    """The operations that depend on the server's role.
+    """The hooks of snapshots that depend on the server's backend and replication role.
 
     `restore` replaces the store's data, and is None if the store cannot do that. `check_role`
     raises `NotLeader` if another server must restore. `keys` is None for a store without a server.

@@ -15,7 +15,7 @@ _BUCKETS_S = (0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3600.0)
 
 
 class SnapshotMetrics:
-    """Counters and gauges of one server. The set of label values is bounded."""
+    """The Prometheus counters and gauges of snapshots. Label values are bounded."""
 
     def __init__(self, registry: CollectorRegistry | None = None) -> None:
         registry = registry or CollectorRegistry()

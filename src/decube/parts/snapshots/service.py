@@ -90,7 +90,7 @@ class Snapshots:
         return creating | self._uploading
 
     def begin(self, draft: SnapshotDraft) -> tuple[SnapshotView, asyncio.Task[SnapshotView]]:
-        """Start a creation. Raises `Invalid`, and `Conflict` while another one runs."""
+        """Start creating a snapshot. Raises `Invalid`, and `Conflict` while another is created."""
         validate_draft(draft.name, draft.metadata)
         if self._closed:
             raise Closed("the server is stopping")
@@ -123,7 +123,7 @@ class Snapshots:
             raise
 
     async def find(self, id_or_name: str) -> str:
-        """Return the id of a snapshot; all methods below accept either.
+        """Resolve an id or name to an id. The other methods accept either.
 
         Raises `NotFound`, and `Invalid` with the ids if several snapshots have that name.
         """

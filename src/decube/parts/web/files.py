@@ -1,4 +1,4 @@
-"""The files of the web page.
+"""The static files of the web page.
 
 Its own modules are in `pages/`. The build adds the libraries of other projects to `libraries/`
 (`tools/web_libraries.py`), which the modules find next to their own directories.

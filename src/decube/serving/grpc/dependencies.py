@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GrpcOptions:
-    """Address, certificate and limits.
+    """The listen address, certificate and limits of the gRPC server.
 
     Clients that ping more often than `ping_interval_s_min` are disconnected, and so are those that
     do not acknowledge the server's ping within `keep_alive_timeout_s`.

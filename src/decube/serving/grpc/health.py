@@ -1,4 +1,4 @@
-"""The standard health service.
+"""The standard `grpc.health.v1` service.
 
 It reports NOT_SERVING when the store has stopped writing, and when the server stops. Alarms do not
 count, as in etcd: reads and deletes still work while NOSPACE is raised, and load balancers would

@@ -19,7 +19,7 @@ class LeaseCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class LeaseRenewal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The new TTL; 0 means the current one."""
+    """The request to renew a lease. `ttl_seconds` 0 keeps the current TTL."""
 
     ttl_seconds: int = 0
 

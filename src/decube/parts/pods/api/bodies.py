@@ -48,14 +48,14 @@ class PodUpdate(_ReadOnly, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class PodStored(msgspec.Struct, frozen=True):
-    """A created or updated pod."""
+    """The response with a created or updated pod."""
 
     pod: PodView
     success: Literal[True] = True
 
 
 class PodFound(msgspec.Struct, frozen=True):
-    """The requested pod."""
+    """The response with a requested pod."""
 
     pod: PodView
     found: Literal[True] = True

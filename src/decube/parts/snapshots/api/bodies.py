@@ -46,7 +46,7 @@ class SnapshotList(msgspec.Struct, frozen=True):
 
 
 class SnapshotRestore(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Options of a restore. Without the hashes, only the dump's own checks are made.
+    """The options of a restore. `skip_hash_check` leaves only the dump's own checksums.
 
     `dry_run` changes nothing, and only returns the consequences.
     """

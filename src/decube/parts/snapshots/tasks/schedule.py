@@ -59,7 +59,7 @@ class SchedulePlan:
 
 
 class SnapshotSchedule:
-    """The schedule of one server; `run` is its task. `leads` returns whether this server leads."""
+    """Creates and prunes automatic snapshots while `leads` says that this server is the leader."""
 
     def __init__(
         self,

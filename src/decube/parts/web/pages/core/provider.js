@@ -56,7 +56,7 @@ export async function finish() {
   const code = query.get("code");
   if (!code) {
     const reason = query.get("error_description") ?? query.get("error");
-    throw new Error(`${name} refused the sign-in: ${reason}`);
+    throw new Error(`${name} rejected the sign-in: ${reason}`);
   }
   const body = { issuer, page, code, nonce, verifier };
   setToken((await call("api/v1/web/sign-ins/return", { method: "POST", body })).token);
