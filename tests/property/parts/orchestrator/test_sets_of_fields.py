@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     MEMBER,
     SELF,
-    Fields,
+    FieldSet,
     difference,
     intersection,
     is_member,
+    recursive_difference,
     union,
-    without,
 )
 
 Path = tuple[str, ...]
@@ -24,7 +24,7 @@ PATHS = st.frozensets(
 )
 
 
-def tree(paths: frozenset[Path]) -> Fields:
+def tree(paths: frozenset[Path]) -> FieldSet:
     """Return the set with these paths."""
     found: dict[str, Any] = {}
     for path in paths:
@@ -35,13 +35,13 @@ def tree(paths: frozenset[Path]) -> Fields:
     return closed(found)
 
 
-def closed(node: Fields) -> Fields:
+def closed(node: FieldSet) -> FieldSet:
     if node == {SELF: {}}:
         return MEMBER
     return {step: closed(inner) if inner else inner for step, inner in node.items()}
 
 
-def listed(fields: Fields, start: Path = ()) -> frozenset[Path]:
+def listed(fields: FieldSet, start: Path = ()) -> frozenset[Path]:
     """Return the paths of a set."""
     found = {(*start, step) for step, node in fields.items() if step != SELF and is_member(node)}
     for step, node in fields.items():
@@ -57,4 +57,4 @@ def test_sets_of_fields_are_sets_of_paths(one: frozenset[Path], other: frozenset
     assert difference(mine, theirs) == tree(one - other)
     assert intersection(mine, theirs) == tree(one & other)
     below = {path for path in one if any(path[:size] in other for size in range(1, 4))}
-    assert without(mine, theirs) == tree(one - below)
+    assert recursive_difference(mine, theirs) == tree(one - below)

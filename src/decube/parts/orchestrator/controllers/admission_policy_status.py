@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.errors import Compacted
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES
-from decube.parts.orchestrator.registry.cel.protocol import TypeCheck
+from decube.parts.orchestrator.registry.cel.protocol import TypeCheckRequest
 from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.reconcile.loop import ReconcileLoop
@@ -118,7 +118,9 @@ async def warnings_about(
     outlines = {} if params is None else {"params": outline_of(params)}
     found: dict[str, list[str]] = {}
     for kind in _kinds(spec, catalogue):
-        check = TypeCheck(tuple(expressions.values()), {**outlines, "object": outline_of(kind)})
+        check = TypeCheckRequest(
+            tuple(expressions.values()), {**outlines, "object": outline_of(kind)}
+        )
         for field, result in zip(expressions, await process.check_types(check), strict=True):
             if result.error:
                 about = f"{kind.group}/{kind.version}, Kind={kind.kind}"

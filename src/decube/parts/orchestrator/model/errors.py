@@ -97,8 +97,8 @@ def already_exists(kind: ResourceKind, name: str) -> StatusError:
 def generate_name_conflict(kind: ResourceKind, name: str) -> StatusError:
     """Return the 409 error after repeated `generateName` collisions."""
     message = (
-        f'{kind.group_resource} "{name}" already exists, the server was not able to generate a unique name '
-        "for the object"
+        f'{kind.group_resource} "{name}" already exists, the server was not able to generate a '
+        "unique name for the object"
     )
     return StatusError("AlreadyExists", message, **_details(kind, name), retryAfterSeconds=1)
 

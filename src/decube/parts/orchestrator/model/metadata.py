@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 Object = dict[str, Any]
 """An object without a static type, like `Unstructured`: for storage, patches, custom resources."""
+JsonValue: TypeAlias = Any
+"""Any decoded JSON value, for code that walks objects without knowing their types."""
 
 
 class TypedObject(TypedDict, total=False):

@@ -1,4 +1,4 @@
-"""Applies configurations: objects of which a manager states only its own fields."""
+"""Serves server-side apply: updates the object, or creates it if it does not exist."""
 
 from __future__ import annotations
 
@@ -16,40 +16,44 @@ from decube.parts.orchestrator.model.errors import (
     conflict,
 )
 from decube.parts.orchestrator.registry.field_manager import type_of_kind, writer_of
-from decube.parts.orchestrator.registry.patches.managed.apply import Conflicts, Malformed, apply_as
-from decube.parts.orchestrator.registry.patches.managed.entries import UPDATE, Entry
-from decube.parts.orchestrator.registry.patches.managed.field_sets import paths
+from decube.parts.orchestrator.registry.patches.managed.apply import (
+    ApplyConflict,
+    InvalidConfiguration,
+    apply_with_migration,
+)
+from decube.parts.orchestrator.registry.patches.managed.entries import UPDATE, ManagedEntry
+from decube.parts.orchestrator.registry.patches.managed.field_sets import format_paths
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
 
 _ATTEMPTS_MAX: Final = 4
 _MANAGERS_MAX: Final = 20
 _CONFLICTS_MAX: Final = 1000
-"""The managers that a refusal names, and the fields of each."""
+"""A conflict error names at most this many fields of each manager."""
 _SCALE: Final = "scale"
 
 
 async def apply(
-    resources: Registry,
+    registry: Registry,
     kind: ResourceKind,
-    place: tuple[str, str],
+    key: ObjectKey,
     config: Object,
     options: WriteOptions,
 ) -> tuple[Object, bool]:
-    """Apply a configuration, and return the object and whether it is new. Raises `StatusError`."""
-    _check(kind, config)
+    """Apply a configuration. Return the object and whether it was created. Raises `StatusError`."""
+    _validate_configuration(kind, config)
     options = msgspec.structs.replace(options, is_applied=True)
 
-    def change(live: Object) -> Object:
-        return _applied(kind, live, config, options, resources.timestamp)
+    def merge_into(live: Object) -> Object:
+        return _applied(kind, live, config, options, registry.timestamp)
 
     for _ in range(_ATTEMPTS_MAX):
         try:
-            return await resources.update(kind, place, change, options), False
+            return await registry.update(kind, key, merge_into, options), False
         except StatusError as error:
             if error.reason != "NotFound" or options.subresource:
                 raise
@@ -57,23 +61,23 @@ async def apply(
         if config["metadata"].get("uid"):
             raise conflict(
                 kind,
-                place[1],
+                key[1],
                 f"uid mismatch: the provided object specified uid {config['metadata']['uid']}, "
                 "and no existing object was found",
             )
         empty = copy.deepcopy(type_of_kind(kind).empty)
         empty |= {"apiVersion": kind.api_version, "kind": kind.kind}
-        new = await offload(options.patch_weight or 0, change, empty)
-        new["metadata"] |= {"namespace": place[0], "name": place[1]}
+        new = await offload(options.patch_weight or 0, merge_into, empty)
+        new["metadata"] |= {"namespace": key[0], "name": key[1]}
         try:
-            return await resources.create(kind, new, options), True
-        except StatusError as refused:
-            if refused.reason != "AlreadyExists":
+            return await registry.create(kind, new, options), True
+        except StatusError as create_error:
+            if create_error.reason != "AlreadyExists":
                 raise
-    raise conflict(kind, place[1])
+    raise conflict(kind, key[1])
 
 
-def _check(kind: ResourceKind, config: Object) -> None:
+def _validate_configuration(kind: ResourceKind, config: Object) -> None:
     given = str(config.get("apiVersion", "")), str(config.get("kind", ""))
     if given != (kind.api_version, kind.kind):
         group = given[0] if "/" in given[0] else f"/{given[0]}"
@@ -85,54 +89,56 @@ def _check(kind: ResourceKind, config: Object) -> None:
 def _applied(
     kind: ResourceKind, live: Object, config: Object, options: WriteOptions, now: str
 ) -> Object:
-    """Return what an apply makes of an object. Raises `StatusError`."""
+    """Return the live object with a configuration merged in. Raises `StatusError`."""
     writer = writer_of(kind, options, now)
     try:
-        found = apply_as(live, config, type_of_kind(kind), writer, is_forced=options.is_forced)
-    except Conflicts as conflicts:
-        raise _refusal(conflicts, options.subresource) from conflicts
-    except Malformed as fault:
+        result = apply_with_migration(
+            live, config, type_of_kind(kind), writer, is_forced=options.is_forced
+        )
+    except ApplyConflict as conflicts:
+        raise _conflict_error(conflicts, options.subresource) from conflicts
+    except InvalidConfiguration as error:
         metadata = config["metadata"]
-        title = f"{metadata.get('namespace', '')}/{metadata.get('name', '')}"
+        name = f"{metadata.get('namespace', '')}/{metadata.get('name', '')}"
         version = f"{kind.group}/{kind.version}, Kind={kind.kind}"
         raise StatusError(
             "InternalError",
-            f"failed to create typed patch object ({title}; {version}): {fault}",
-        ) from fault
-    item = {**found.item, "metadata": {**found.item["metadata"], "managedFields": found.entries}}
+            f"failed to create typed patch object ({name}; {version}): {error}",
+        ) from error
+    item = {**result.item, "metadata": {**result.item["metadata"], "managedFields": result.entries}}
     if options.subresource == _SCALE:
-        # A scale without a number is 0, while that of a Deployment has a default.
+        # A Scale without `replicas` means 0, whereas a Deployment would default to 1.
         item["spec"] = {"replicas": 0, **item["spec"]}
     return item
 
 
-def _refusal(conflicts: Conflicts, subresource: str) -> StatusError:
-    """Return the refusal with all fields that have other managers."""
+def _conflict_error(conflicts: ApplyConflict, subresource: str) -> StatusError:
+    """Return the 409 error that lists the conflicting fields by manager."""
     version = {"apiVersion": "autoscaling/v1"} if subresource == _SCALE else {}
-    found = sorted(
-        (_shown({**entry, **version}), list(islice(paths(fields), _CONFLICTS_MAX)))
-        for entry, fields in conflicts.found[:_MANAGERS_MAX]
+    by_manager = sorted(
+        (_format_manager({**entry, **version}), list(islice(format_paths(fields), _CONFLICTS_MAX)))
+        for entry, fields in conflicts.conflicts[:_MANAGERS_MAX]
     )
     causes: list[dict[str, Any]] = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}
-        for manager, listed in found
-        for path in listed
+        for manager, field_paths in by_manager
+        for path in field_paths
     ]
     if len(causes) == 1:
-        text = f"1 conflict: {causes[0]['message']}: {causes[0]['field']}"
+        message = f"1 conflict: {causes[0]['message']}: {causes[0]['field']}"
     else:
         lines = [
             line
-            for manager, listed in found
-            for line in (f"conflicts with {manager}:", *(f"- {path}" for path in listed))
+            for manager, field_paths in by_manager
+            for line in (f"conflicts with {manager}:", *(f"- {path}" for path in field_paths))
         ]
-        text = f"{len(causes)} conflicts: " + "\n".join(lines)
-    return apply_conflict(f"Apply failed with {text}", causes)
+        message = f"{len(causes)} conflicts: " + "\n".join(lines)
+    return apply_conflict(f"Apply failed with {message}", causes)
 
 
-def _shown(entry: Entry) -> str:
-    """Return a manager as messages name it."""
-    text = f'"{entry.get("manager", "")}"'
+def _format_manager(entry: ManagedEntry) -> str:
+    """Return a manager as conflict messages print it, like `printManager`."""
+    label = f'"{entry.get("manager", "")}"'
     if entry.get("subresource"):
-        text += f' with subresource "{entry["subresource"]}"'
-    return f"{text} using {entry['apiVersion']}" if entry["operation"] == UPDATE else text
+        label += f' with subresource "{entry["subresource"]}"'
+    return f"{label} using {entry['apiVersion']}" if entry["operation"] == UPDATE else label

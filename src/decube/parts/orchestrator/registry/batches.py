@@ -1,8 +1,8 @@
-"""Changes many objects of a kind with few transactions.
+"""Writes many objects of one kind in few transactions.
 
-For the scheduler and for agents, which write the same small change to thousands of pods. They know
-the stored form of an object, so defaults and checks are left out. A transaction either writes all
-of its objects or none; after a conflict, it is repeated with their current versions.
+The scheduler and the agents make the same small change to thousands of pods. They pass complete
+objects, so defaulting, validation and admission are skipped. Each transaction is atomic, and is
+retried with the current objects after a conflict.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, Generic, NamedTuple
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ObjectT
-from decube.parts.orchestrator.registry.deletion import is_finished
-from decube.parts.orchestrator.registry.storage.rows import decode, encode, encode_change
+from decube.parts.orchestrator.registry.deletion import is_finalized
+from decube.parts.orchestrator.registry.storage.rows import decode, encode, encode_update
 from decube.parts.orchestrator.registry.storage.transactions import revision_equals
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import (
@@ -32,22 +32,21 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.storage.transactions import Namespaces
+    from decube.parts.orchestrator.registry.storage.transactions import NamespaceLifecycle
     from decube.store.protocol import Store
     from decube.store.types import LeaseId
 
 BATCH_SIZE_MAX: Final = 127
-"""The operations in a transaction that every etcd allows, without one for the caller."""
-_CREATED_AT_ONCE: Final = BATCH_SIZE_MAX // 2
-"""Each may need a condition for its namespace too."""
+"""etcd's limit of 128 operations per transaction, minus one that a store wrapper may add."""
+_CREATE_BATCH_SIZE: Final = BATCH_SIZE_MAX // 2
+"""Half a batch, because each object may also need a condition on its namespace."""
 _ATTEMPTS_MAX: Final = 8
 
 
 class BatchUpdate(NamedTuple, Generic[ObjectT]):
-    """A change of an object from its last known row.
+    """An object's last known row, and the function that changes it or returns None to skip it.
 
-    `change` returns None to leave the object as it is. An object that is marked for deletion goes
-    if nothing keeps it any more.
+    A terminating object is removed if the change drops its last finalizer.
     """
 
     row: KeyValue
@@ -57,48 +56,48 @@ class BatchUpdate(NamedTuple, Generic[ObjectT]):
 async def update_many(
     store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, atomic: bool = False
 ) -> list[int]:
-    """Change objects, and return the new revision of each; 0 for those that were not changed.
+    """Update objects and return the new revision of each, or 0 if it was not changed.
 
-    With `atomic`, either all of them change or none. Raises `StatusError` if there are too many for
-    that, or if others change the objects all the time.
+    With `atomic`, all change or none. Raises `StatusError` if they do not fit into one transaction
+    then, or if conflicts persist.
     """
     if atomic and len(updates) > BATCH_SIZE_MAX:
-        text = f"{len(updates)} objects cannot change together, at most {BATCH_SIZE_MAX} can"
-        raise StatusError("BadRequest", text)
+        message = f"{len(updates)} objects cannot change together, at most {BATCH_SIZE_MAX} can"
+        raise StatusError("BadRequest", message)
     revisions: list[int] = []
     for start in range(0, len(updates), BATCH_SIZE_MAX):
-        part = updates[start : start + BATCH_SIZE_MAX]
-        revisions += await _change_part(store, kind, part, atomic=atomic)
+        batch = updates[start : start + BATCH_SIZE_MAX]
+        revisions += await _update_batch(store, kind, batch, atomic=atomic)
     return revisions
 
 
-async def _change_part(
+async def _update_batch(
     store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, atomic: bool
 ) -> list[int]:
-    """Change the objects of one transaction."""
-    rows: dict[int, KeyValue] = {place: update.row for place, update in enumerate(updates)}
+    """Update the objects of one transaction, retrying after conflicts."""
+    rows: dict[int, KeyValue] = {index: update.row for index, update in enumerate(updates)}
     for _ in range(_ATTEMPTS_MAX):
         writes: dict[int, Put | Delete] = {}
-        for place, row in rows.items():
-            after = updates[place].change(decode(kind, row.value, row.mod_revision))
-            if after is not None:
-                put = Put(row.key, encode_change(kind, after, row), row.lease)
-                writes[place] = Delete(KeyRange(row.key)) if is_finished(after) else put
+        for index, row in rows.items():
+            new = updates[index].change(decode(kind, row.value, row.mod_revision))
+            if new is not None:
+                put = Put(row.key, encode_update(kind, new, row), row.lease)
+                writes[index] = Delete(KeyRange(row.key)) if is_finalized(new) else put
         if not writes or (atomic and len(writes) < len(updates)):
             return [0] * len(updates)
-        reads = tuple(RangeRequest(range=KeyRange(rows[place].key)) for place in writes)
+        reads = tuple(RangeRequest(range=KeyRange(rows[index].key)) for index in writes)
         compares = tuple(
-            revision_equals(rows[place].key, rows[place].mod_revision) for place in writes
+            revision_equals(rows[index].key, rows[index].mod_revision) for index in writes
         )
-        answer = await store.txn(
+        result = await store.txn(
             Txn(compares=compares, success=tuple(writes.values()), failure=reads)
         )
-        if answer.succeeded:
-            return [answer.revision if place in writes else 0 for place in range(len(updates))]
+        if result.succeeded:
+            return [result.revision if index in writes else 0 for index in range(len(updates))]
         rows = {
-            place: found.kvs[0]
-            for place, found in zip(writes, answer.results, strict=True)
-            if isinstance(found, RangeResult) and found.kvs and not unreadable_reason(found.kvs[0])
+            index: read.kvs[0]
+            for index, read in zip(writes, result.results, strict=True)
+            if isinstance(read, RangeResult) and read.kvs and not unreadable_reason(read.kvs[0])
         }
     raise StatusError(
         "Conflict", f"the {kind.group_resource} are changed by others all the time: try again"
@@ -107,36 +106,39 @@ async def _change_part(
 
 async def create_many(
     store: Store,
-    namespaces: Namespaces,
+    namespaces: NamespaceLifecycle,
     kind: ResourceKind,
     items: Sequence[Object],
     lease: LeaseId = NO_LEASE,
 ) -> int:
-    """Create objects with new names, and return how many. Those without a namespace are left out.
+    """Create complete objects with unused names, and return how many were created.
 
-    The objects have the stored form.
+    Objects whose namespace is missing or terminating are skipped.
     """
     created = 0
-    for start in range(0, len(items), _CREATED_AT_ONCE):
-        part = items[start : start + _CREATED_AT_ONCE]
+    for start in range(0, len(items), _CREATE_BATCH_SIZE):
+        batch = items[start : start + _CREATE_BATCH_SIZE]
         for _ in range(_ATTEMPTS_MAX):
             puts: list[Put] = []
             compares: dict[bytes, Compare] = {}
-            for item in part:
+            for item in batch:
                 metadata = item["metadata"]
                 try:
-                    exists = await namespaces.condition(kind, metadata)
+                    namespace_conditions = await namespaces.condition(kind, metadata)
                 except StatusError:
                     continue
                 key = kind.key(metadata.get("namespace", ""), metadata["name"])
-                compares |= {one.range.key: one for one in (revision_equals(key, 0), *exists)}
+                compares |= {
+                    compare.range.key: compare
+                    for compare in (revision_equals(key, 0), *namespace_conditions)
+                }
                 puts.append(Put(key, encode(kind, item), lease))
             if not puts:
                 break
-            answer = await store.txn(Txn(compares=tuple(compares.values()), success=tuple(puts)))
-            if answer.succeeded:
+            result = await store.txn(Txn(compares=tuple(compares.values()), success=tuple(puts)))
+            if result.succeeded:
                 created += len(puts)
                 break
-            for item in part:
+            for item in batch:
                 namespaces.forget(item["metadata"].get("namespace", ""))
     return created

@@ -1,4 +1,4 @@
-"""Assigns pods to nodes, for the scheduler of this server and for others."""
+"""The `binding` subresource of pods, like `BindingREST`. The scheduler shares its checks."""
 
 from __future__ import annotations
 
@@ -20,12 +20,13 @@ from decube.parts.orchestrator.registry.storage.rows import decode, read_row
 from decube.parts.orchestrator.validation.formats import subdomain
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Binding, Pod, PodStatus
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.store.protocol import Store
 
 
-def binding_conflict(pod: Object, uid: str = "") -> str:
-    """Return why a pod cannot be assigned to a node, "" if it can."""
+def binding_conflict(pod: Pod, uid: str = "") -> str:
+    """Return why a pod cannot be bound to a node, or "" if it can."""
     metadata, spec = pod["metadata"], pod["spec"]
     name = metadata["name"]
     if uid not in ("", metadata["uid"]):
@@ -44,9 +45,9 @@ def binding_conflict(pod: Object, uid: str = "") -> str:
     return ""
 
 
-def bound_pod(pod: Object, node: str, now: str) -> Object:
-    """Return a pod on a node."""
-    status = {**pod.get("status", {})}
+def bound_pod(pod: Pod, node: str, now: str) -> Pod:
+    """Return a copy of a pod with `spec.nodeName` and a true `PodScheduled` condition."""
+    status: PodStatus = {**pod.get("status", {})}
     status.pop("nominatedNodeName", None)
     scheduled = pod_condition({"type": "PodScheduled", "status": "True"}, now)
     status["conditions"] = with_condition(status.get("conditions"), scheduled)
@@ -54,43 +55,43 @@ def bound_pod(pod: Object, node: str, now: str) -> Object:
 
 
 async def bind(
-    store: Store, place: tuple[str, str], binding: Object, now: str, *, is_dry_run: bool
+    store: Store, key: ObjectKey, binding: Binding, now: str, *, is_dry_run: bool
 ) -> None:
-    """Assign a pod as another scheduler wants it. Raises `StatusError`."""
-    name, metadata = place[1], binding.get("metadata", {})
+    """Bind a pod to the node that a Binding names. Raises `StatusError`."""
+    name, metadata = key[1], binding.get("metadata", {})
     node = _validated_node(name, binding)
 
-    def assign(pod: Object) -> Object:
+    def assign(pod: Pod) -> Pod:
         if metadata.get("resourceVersion") not in (None, "", pod["metadata"]["resourceVersion"]):
             raise conflict(PODS, name)
         if reason := binding_conflict(pod, metadata.get("uid", "")):
-            text = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
-            raise StatusError("Conflict", text, name=name, kind="pods/binding")
+            message = f'Operation cannot be fulfilled on pods/binding "{name}": {reason}'
+            raise StatusError("Conflict", message, name=name, kind="pods/binding")
         changed = bound_pod(pod, node, now)
         if metadata.get("annotations"):
             annotations = {**pod["metadata"].get("annotations", {}), **metadata["annotations"]}
             changed["metadata"] = {**pod["metadata"], "annotations": annotations}
         return changed
 
-    row = await read_row(store, PODS, *place)
+    row = await read_row(store, PODS, *key)
     if is_dry_run:
         assign(decode(PODS, row.value, row.mod_revision))
     elif not any(await update_many(store, PODS, [BatchUpdate(row, assign)])):
         raise not_found(PODS, name)
 
 
-def _validated_node(name: str, binding: Object) -> str:
-    """Return the node to which a Binding assigns the pod of this name. Raises `StatusError`."""
-    target, causes = binding.get("target") or {}, FieldErrors()
+def _validated_node(name: str, binding: Binding) -> str:
+    """Validate a Binding and return its target node. Raises `StatusError`."""
+    target, errors = binding.get("target") or {}, FieldErrors()
     if target.get("kind") not in (None, "", "Node"):
-        causes.unsupported("target.kind", target["kind"], ("Node", "<empty>"))
-    node: str = target.get("name", "")
+        errors.unsupported("target.kind", target["kind"], ("Node", "<empty>"))
+    node = target.get("name", "")
     if not node:
-        causes.required("target.name")
-    elif fault := subdomain(node):
-        causes.invalid("target.name", node, fault)
+        errors.required("target.name")
+    elif problem := subdomain(node):
+        errors.invalid("target.name", node, problem)
     if binding.get("metadata", {}).get("name", name) != name:
         raise bad_request("name in URL does not match name in Binding object")
-    if causes:
-        raise invalid(kind_of("v1", "Binding"), name, causes)
+    if errors:
+        raise invalid(kind_of("v1", "Binding"), name, errors)
     return node

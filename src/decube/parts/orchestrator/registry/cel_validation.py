@@ -1,4 +1,4 @@
-"""Checks the rules in CEL of an object, or of the definition of its kind."""
+"""The validation steps that need the CEL worker, and so run after a strategy's own validation."""
 
 from __future__ import annotations
 
@@ -6,40 +6,36 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.registry.admission.expressions import (
-    check_expressions,
     expressions_in,
+    validate_expressions,
 )
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
-from decube.parts.orchestrator.registry.custom.schema.cel_rules import check_rules, compile_rules
+from decube.parts.orchestrator.registry.custom.schema.cel_rules import compile_rules, validate_rules
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
-_ADMISSION: Final = "admissionregistration.k8s.io"
-_DEFINITIONS: Final = "customresourcedefinitions.apiextensions.k8s.io"
+_ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
 
 
-class RuleChecks:
-    """Checks objects that are valid apart from their rules."""
+class CelValidator:
+    """Evaluates `x-kubernetes-validations`, and compiles the expressions of CRDs and policies."""
 
-    def __init__(self, process: CelEvaluator) -> None:
-        self._process = process
+    def __init__(self, cel: CelEvaluator) -> None:
+        self._cel = cel
 
-    async def check(self, kind: ResourceKind, item: Object, before: Object | None) -> None:
-        """Check a new or changed object. Raises `Refused`."""
-        causes = FieldErrors()
+    async def validate(self, kind: ResourceKind, item: Object, old: Object | None) -> None:
+        """Validate a new or updated object. Raises `StatusError`."""
+        errors = FieldErrors()
         if kind.custom is not None:
-            await check_rules(
-                self._process, item, before, compiled_schema(kind.custom).root, causes
-            )
-        elif kind.group == _ADMISSION:
-            await check_expressions(self._process, expressions_in(item), causes)
-        elif kind.group_resource == _DEFINITIONS and (
-            before is None or before["spec"] != item["spec"]
-        ):
-            await compile_rules(self._process, item, causes)
-        if causes:
-            raise invalid(kind, item["metadata"].get("name", ""), causes)
+            await validate_rules(self._cel, item, old, compiled_schema(kind.custom).root, errors)
+        elif kind.group == _ADMISSION_GROUP:
+            await validate_expressions(self._cel, expressions_in(item), errors)
+        elif kind is CUSTOM_RESOURCE_DEFINITIONS and (old is None or old["spec"] != item["spec"]):
+            await compile_rules(self._cel, item, errors)
+        if errors:
+            raise invalid(kind, item["metadata"].get("name", ""), errors)

@@ -1,6 +1,6 @@
-"""Creates objects: completes and checks them, and writes them with one transaction.
+"""Creates objects, like `Store.Create`: defaulting, admission, validation, one transaction.
 
-An object in a namespace is created only while that exists.
+The transaction requires that the name is unused and the namespace is active.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from decube.parts.orchestrator.registry.admission.attributes import AdmissionAtt
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.field_manager import track_create
-from decube.parts.orchestrator.registry.quotas.enforcer import Charging
+from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
 from decube.parts.orchestrator.registry.reservations import reserve
-from decube.parts.orchestrator.registry.storage.rows import encode, limited
+from decube.parts.orchestrator.registry.storage.rows import encode, limit_size
 from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraOperations,
-    Namespaces,
+    NamespaceLifecycle,
     revision_equals,
-    row_in,
+    row_read_by,
 )
 from decube.parts.orchestrator.registry.storage.versioned_store import as_written, store_for
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
@@ -52,66 +52,66 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.chain import Admission
     from decube.parts.orchestrator.registry.cache.listers import Listers
-    from decube.parts.orchestrator.registry.cel_validation import RuleChecks
+    from decube.parts.orchestrator.registry.cel_validation import CelValidator
     from decube.parts.orchestrator.registry.options import WriteOptions
-    from decube.parts.orchestrator.registry.storage.transactions import Expiry
+    from decube.parts.orchestrator.registry.storage.transactions import EventLeases
     from decube.store.protocol import Store
     from decube.store.types import TxnResult
 
 _ATTEMPTS_MAX: Final = 8
 _COPIED_BYTES_MAX: Final = 1024 * 1024
-"""The size of all copies in a transaction."""
+"""The total size of the copies in one transaction."""
 
 
-class Creation:
-    """Creates objects of any kind."""
+class ObjectCreator:
+    """The create path of the `Registry`."""
 
-    def __init__(  # noqa: PLR0913 - what `Resources` shares with it
+    def __init__(  # noqa: PLR0913 - the collaborators that `Registry` shares with it
         self,
         store: Store,
         clock: Clock,
         ids: Ids,
         *,
-        known: Listers | None,
-        reviews: Admission,
-        rule_checks: RuleChecks,
-        expiry: Expiry,
+        listers: Listers | None,
+        admission: Admission,
+        cel_validator: CelValidator,
+        event_leases: EventLeases,
     ) -> None:
         self._store = store
         self._clock = clock
         self._ids = ids
-        self._known = known
-        self._reviews = reviews
-        self._rule_checks = rule_checks
-        self._expiry = expiry
-        self.charging = Charging(known, clock)
-        self._namespaces = Namespaces(store)
+        self._listers = listers
+        self._converter = None if listers is None else listers.converter
+        self._admission = admission
+        self._cel_validator = cel_validator
+        self._event_leases = event_leases
+        self.quotas = QuotaEnforcer(listers, clock)
+        self._namespaces = NamespaceLifecycle(store)
 
     async def create(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
-        """Store a new object, whose namespace is set. Raises `StatusError`."""
-        item = await self._complete(kind, sent, options)
+        """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
+        item = await self._prepare(kind, sent, options)
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not sent["metadata"].get("name")
-        store, is_taken = store_for(self._store, kind, self._known and self._known.converter), False
+        store = store_for(self._store, kind, self._converter)
+        is_taken = False
         for attempt in range(_ATTEMPTS_MAX):
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
-            exists = await self._namespaces.condition(kind, metadata)
-            is_sure = attempt > 0 or options.is_dry_run
-            made, besides = await reserve(self._store, kind, item, None, is_sure=is_sure)
+            namespace_conditions = await self._namespaces.condition(kind, metadata)
+            read_all = attempt > 0 or options.is_dry_run
+            allocated, extra = await reserve(self._store, kind, item, None, read_all=read_all)
             if options.is_dry_run:
-                async with self.charging.charge(kind, made):
+                async with self.quotas.charge(kind, allocated):
                     pass
                 if (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise already_exists(kind, metadata["name"])
-                return made
-            compares = (revision_equals(key, 0), *exists, *besides.compares)
-            answer = await self._insert(
-                store, kind, made, ExtraOperations(compares, besides.writes)
-            )
-            if answer.succeeded:
-                metadata["resourceVersion"] = str(answer.revision)
-                return await as_written(store, made)
-            if not row_in(answer.results):
+                return allocated
+            conditions = ExtraOperations((revision_equals(key, 0), *namespace_conditions))
+            result = await self._insert(store, kind, allocated, conditions.plus(extra))
+            if result.succeeded:
+                metadata["resourceVersion"] = str(result.revision)
+                return await as_written(store, allocated)
+            if not row_read_by(result.results):
                 self._namespaces.forget(metadata["namespace"])
                 is_taken = False
             elif is_generated:
@@ -124,41 +124,42 @@ class Creation:
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
-        """Return whether new objects need no look at each: no quota counts and nobody reviews."""
-        if self._known is not None and await self._known.all(RESOURCE_QUOTAS, namespace):
+        """Return whether `create_copies` is safe: no quota, webhook or policy applies."""
+        if self._listers is not None and await self._listers.all(RESOURCE_QUOTAS, namespace):
             return False
-        return not await self._reviews.are_wanted(kind)
+        return not await self._admission.has_dynamic_admission(kind)
 
     async def create_copies(
-        self, kind: ResourceKind, sent: Object, options: WriteOptions, number: int
+        self, kind: ResourceKind, sent: Object, options: WriteOptions, count: int
     ) -> tuple[int, list[str]]:
-        """Store objects that differ only in their generated names; see `can_copy`.
+        """Create objects that differ only in their generated name and uid; see `can_copy`.
 
-        Returns the last revision and the names, fewer if something refuses the rest. Raises
-        `StatusError` if there would be none.
+        Returns the last revision and the names, fewer than `count` if a later batch fails. Raises
+        `StatusError` if none could be created.
         """
-        item = await self._complete(kind, sent, options)
-        size = len(limited(encode(kind, item)))
-        at_once = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
+        item = await self._prepare(kind, sent, options)
+        size = len(limit_size(encode(kind, item)))
+        batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revision, names = 0, list[str]()
-        while len(names) < number:
+        while len(names) < count:
             try:
-                found = await self._write_copies(kind, item, min(at_once, number - len(names)))
+                revision, written = await self._write_copies(
+                    kind, item, min(batch_size, count - len(names))
+                )
             except StatusError:
                 if not names:
                     raise
                 break
-            revision = found[0]
-            names += found[1]
+            names += written
         return revision, names
 
     async def _write_copies(
-        self, kind: ResourceKind, item: Object, number: int
+        self, kind: ResourceKind, item: Object, count: int
     ) -> tuple[int, list[str]]:
         metadata = item["metadata"]
         for _ in range(_ATTEMPTS_MAX):
-            exists = await self._namespaces.condition(kind, metadata)
-            names = {generate_name(metadata["generateName"]) for _ in range(number)}
+            namespace_conditions = await self._namespaces.condition(kind, metadata)
+            names = {generate_name(metadata["generateName"]) for _ in range(count)}
             puts = [
                 Put(
                     kind.key(metadata.get("namespace", ""), name),
@@ -169,74 +170,78 @@ class Creation:
                 )
                 for name in names
             ]
-            compares = (*(revision_equals(put.key, 0) for put in puts), *exists)
-            answer = await self._store.txn(Txn(compares=compares, success=tuple(puts)))
-            if answer.succeeded:
-                if self._known is not None:
-                    self._known.note(kind, answer.revision)
-                return answer.revision, list(names)
+            compares = (*(revision_equals(put.key, 0) for put in puts), *namespace_conditions)
+            result = await self._store.txn(Txn(compares=compares, success=tuple(puts)))
+            if result.succeeded:
+                if self._listers is not None:
+                    self._listers.record_write(kind, result.revision)
+                return result.revision, list(names)
             self._namespaces.forget(metadata.get("namespace", ""))
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:
-        """Create objects that this server made; see `batches.create_many`."""
+        """Create complete objects without admission or validation; see `batches.create_many`."""
         now = rfc3339(self._clock.now())
         for item in items:
             init_metadata(item["metadata"], self._ids.uid(), now)
-        lease = await self._expiry.lease_for(kind)
+        lease = await self._event_leases.lease_for(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
-    async def _complete(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
-        """Return a new object as it is to be stored. Raises `StatusError`."""
-        _refuse_terminating(kind, sent)
+    async def _prepare(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
+        """Default, admit and validate a new object. Raises `StatusError`."""
+        _reject_if_crd_terminating(kind, sent)
         weight = await weight_of(kind, sent)
         uid, now = self._ids.uid(), rfc3339(self._clock.now())
         item = await offload(weight, _defaulted, kind, sent, options, (uid, now), weight)
-        request = AdmissionAttributes(
-            kind=kind, operation="CREATE", item=item, old=None, client=options
+        attributes = AdmissionAttributes(
+            kind=kind, operation="CREATE", new=item, old=None, options=options
         )
-        item = await self._reviews.change(request)
+        item = await self._admission.mutate(attributes)
         await offload(weight, _validate, kind, item, options)
-        await self._rule_checks.check(kind, item, None)
-        request.item = item
-        await self._reviews.check(request)
+        await self._cel_validator.validate(kind, item, None)
+        attributes.new = item
+        await self._admission.validate(attributes)
         return item
 
     async def _insert(
-        self, store: Store, kind: ResourceKind, item: Object, besides: ExtraOperations
+        self, store: Store, kind: ResourceKind, item: Object, extra: ExtraOperations
     ) -> TxnResult:
-        """Write a new object, and charge quotas for it. Raises `StatusError`.
+        """Commit a new object with its quota usage. Raises `StatusError`.
 
-        If others have changed something, read the object that has its name.
+        If a condition fails, the result holds the existing object of that name, if any.
         """
         key = kind.key(item["metadata"].get("namespace", ""), item["metadata"]["name"])
-        put = Put(key, limited(encode(kind, item)), await self._expiry.lease_for(kind))
+        put = Put(key, limit_size(encode(kind, item)), await self._event_leases.lease_for(kind))
         read = RangeRequest(range=KeyRange(key))
-        async with self.charging.charge(kind, item) as charge:
-            answer = await store.txn(
+        async with self.quotas.charge(kind, item) as charge:
+            result = await store.txn(
                 Txn(
-                    compares=(*besides.compares, *charge.compares),
-                    success=(put, *besides.writes, *charge.writes),
+                    compares=(*extra.compares, *charge.compares),
+                    success=(put, *extra.writes, *charge.writes),
                     failure=(read,),
                 )
             )
-            if self._known is not None:
-                self._known.note(kind, answer.revision)
+            if self._listers is not None:
+                self._listers.record_write(kind, result.revision)
                 if charge.compares:
-                    self._known.note(RESOURCE_QUOTAS, answer.revision)
-        return answer
+                    self._listers.record_write(RESOURCE_QUOTAS, result.revision)
+        return result
 
 
 def _defaulted(
-    kind: ResourceKind, sent: Object, options: WriteOptions, birth: tuple[str, str], weight: int
+    kind: ResourceKind,
+    sent: Object,
+    options: WriteOptions,
+    uid_and_time: tuple[str, str],
+    weight: int,
 ) -> Object:
-    """Return a new object as admission sees it; `birth` is its uid and time. Raises `StatusError`."""
+    """Decode and default a new object, as mutating admission sees it. Raises `StatusError`."""
     item = decode_request_object(kind, sent, options)
     if item["metadata"].pop("resourceVersion", ""):
         raise StatusError(
             "InternalError", "resourceVersion should not be set on objects to be created"
         )
-    init_metadata(item["metadata"], *birth)
+    init_metadata(item["metadata"], *uid_and_time)
     _limit_expansion(item, weight)
     strategy_of(kind).set_defaults(item)
     _limit_expansion(item, weight)
@@ -245,28 +250,28 @@ def _defaulted(
 
 
 def _limit_expansion(item: Object, weight: int) -> None:
-    """Reject early what cannot be stored: `{}` becomes a container of 150 bytes."""
+    """Reject an oversized object early: defaulting expands `{}` to a container of 150 bytes."""
     if weight >= LARGE and len(encoded := msgspec.json.encode(item)) > EXPANSION_BYTES_MAX:
-        limited(encoded)
+        limit_size(encoded)
 
 
 def _validate(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
-    """Complete a new object after admission, and validate it. Raises `StatusError`."""
-    rules, metadata = strategy_of(kind), item["metadata"]
-    rules.prepare_for_create(item)
+    """Prepare a new object after mutating admission, and validate it. Raises `StatusError`."""
+    strategy, metadata = strategy_of(kind), item["metadata"]
+    strategy.prepare_for_create(item)
     if options.user is not None:
-        rules.set_creator(item, options.user)
+        strategy.set_creator(item, options.user)
     metadata.pop("generation", None)
-    if rules.has_generation:
+    if strategy.has_generation:
         metadata["generation"] = 1
-    causes = FieldErrors()
-    rules.validate_create(item, causes)
-    raise_if_invalid(kind, item, rules.validate_name, causes)
-    options.warnings += rules.warnings_on_create(item)
+    errors = FieldErrors()
+    strategy.validate_create(item, errors)
+    raise_if_invalid(kind, item, strategy.validate_name, errors)
+    options.warnings += strategy.warnings_on_create(item)
 
 
-def _refuse_terminating(kind: ResourceKind, sent: Object) -> None:
-    """Refuse a new object whose definition is being deleted with all others."""
+def _reject_if_crd_terminating(kind: ResourceKind, sent: Object) -> None:
+    """Reject a new custom resource while its CustomResourceDefinition is being deleted."""
     if kind.custom is not None and kind.custom.is_terminating:
-        text = "create not allowed while custom resource definition is terminating"
-        raise forbidden(kind, sent["metadata"].get("name", ""), text)
+        message = "create not allowed while custom resource definition is terminating"
+        raise forbidden(kind, sent["metadata"].get("name", ""), message)

@@ -1,8 +1,8 @@
-"""Deletes objects, or marks them while something has to happen first.
+"""Deletes objects, at once or gracefully, like `rest.BeforeDelete` and `Store.Delete`.
 
-A marked object has a `deletionTimestamp`. It goes when its finalizers are gone and its grace period
-is over, which the agent of a pod confirms by a deletion without one. An unreadable row is removed
-at once. `full_store.py` describes deletions on a full store.
+A terminating object has a `deletionTimestamp`. It is removed when it has no finalizers and its
+grace period is zero; a pod's agent confirms the end of its containers by deleting it with a zero
+grace period. An unreadable row is removed at once. See `full_store.py` for a store over its quota.
 """
 
 from __future__ import annotations
@@ -15,13 +15,19 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, not_found
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.registry.full_store import is_full
-from decube.parts.orchestrator.registry.reservations import released, released_by_name
+from decube.parts.orchestrator.registry.reservations import (
+    release_operations,
+    release_operations_by_name,
+)
 from decube.parts.orchestrator.registry.storage.rows import (
     decode,
-    encode_change,
+    encode_update,
     read_unchecked_row,
 )
-from decube.parts.orchestrator.registry.storage.transactions import NO_EXTRA_OPERATIONS, swap
+from decube.parts.orchestrator.registry.storage.transactions import (
+    NO_EXTRA_OPERATIONS,
+    compare_and_swap,
+)
 from decube.parts.orchestrator.registry.storage.unreadable import (
     object_name,
     unreadable_message,
@@ -32,113 +38,119 @@ from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.store.types import Delete, KeyRange, Put
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Mapping
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cache.listers import Listers
+    from decube.parts.orchestrator.model.metadata import AnyObject, Object, ObjectKey
     from decube.parts.orchestrator.registry.options import DeleteOptions
+    from decube.parts.orchestrator.registry.webhooks.conversion import Converter
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 
 _ATTEMPTS_MAX: Final = 8
 
 
-class Review(Protocol):
-    """The admission of a deletion. Of an unreadable row, it only gets the name and namespace."""
+class DeleteAdmission(Protocol):
+    """Runs admission for a DELETE. For an unreadable row, `item` has only name and namespace."""
 
     async def __call__(self, item: Object, *, is_readable: bool = True) -> None:
         """Raise `StatusError` to reject the deletion."""
         ...
 
 
-class Deletion:
-    """Deletes the objects of a store."""
+class ObjectDeleter:
+    """The delete path of the `Registry`."""
 
-    def __init__(self, store: Store, clock: Clock, known: Listers | None = None) -> None:
+    def __init__(self, store: Store, clock: Clock, converter: Converter | None = None) -> None:
         self._store = store
-        self._known = known
+        self._converter = converter
         self._clock = clock
 
     async def delete(
         self,
         kind: ResourceKind,
-        place: tuple[str, str],
+        key: ObjectKey,
         options: DeleteOptions,
-        review: Review,
+        admit: DeleteAdmission,
         prepare_removal: Callable[[Object], Awaitable[None]] | None = None,
     ) -> tuple[Object, bool]:
-        """Delete an object, or mark it while something has to happen first. Raises `StatusError`.
+        """Remove an object or set its `deletionTimestamp`. Return its last state and if it is gone.
 
-        `review` gets the object before each try. Returns the last state, and whether the object is
-        gone. With `prepare_removal`, an object that a full store cannot mark is removed after it.
+        `admit` runs before each attempt. If a full store rejects the `deletionTimestamp`, the
+        object is removed after `prepare_removal`, if that is given. Raises `StatusError`.
         """
-        store = store_for(self._store, kind, self._known and self._known.converter)
-        row = await read_unchecked_row(store, kind, *place)
+        store = store_for(self._store, kind, self._converter)
+        row = await read_unchecked_row(store, kind, *key)
         for _ in range(_ATTEMPTS_MAX):
             write: Operation | None
             if reason := unreadable_reason(row):
                 item = _placeholder(kind, row, reason, options)
-                await review(item, is_readable=False)
+                await admit(item, is_readable=False)
                 write = Delete(KeyRange(row.key))
-                besides = await released_by_name(self._store, kind, place)
+                extra = await release_operations_by_name(self._store, kind, key)
             else:
                 item = decode(kind, row.value, row.mod_revision)
                 check_preconditions(kind, item, options)
-                await review(item)
-                write = self._deletion(kind, row, item, options)
-                besides = released(kind, item) if isinstance(write, Delete) else NO_EXTRA_OPERATIONS
+                await admit(item)
+                write = self._plan_write(kind, row, item, options)
+                extra = (
+                    release_operations(kind, item)
+                    if isinstance(write, Delete)
+                    else NO_EXTRA_OPERATIONS
+                )
             is_gone = isinstance(write, Delete)
             if write is None or options.dry_run:
                 return item, is_gone
             try:
-                found = await swap(store, row, write, besides, frees_space=True)
+                outcome = await compare_and_swap(store, row, write, extra, frees_space=True)
             except Exhausted as error:
                 if is_gone or prepare_removal is None or not is_full(error):
                     raise
                 await prepare_removal(item)
                 is_gone = True
-                found = await swap(store, row, Delete(KeyRange(row.key)), released(kind, item))
-            if isinstance(found, int):
-                item["metadata"]["resourceVersion"] = str(found)
+                outcome = await compare_and_swap(
+                    store, row, Delete(KeyRange(row.key)), release_operations(kind, item)
+                )
+            if isinstance(outcome, int):
+                item["metadata"]["resourceVersion"] = str(outcome)
                 return item, is_gone
-            if found is None:
-                raise not_found(kind, place[1])
-            row = found
-        raise conflict(kind, place[1])
+            if outcome is None:
+                raise not_found(kind, key[1])
+            row = outcome
+        raise conflict(kind, key[1])
 
-    def _deletion(
+    def _plan_write(
         self, kind: ResourceKind, row: KeyValue, item: Object, options: DeleteOptions
     ) -> Operation | None:
-        """Return the write that deletes or marks an object; None if it is marked already."""
+        """Return the write that removes the object or marks it as terminating; None for a no-op."""
         metadata = item["metadata"]
-        finalizers = _finalizers(kind, metadata, options)
+        finalizers = _finalizers_for_deletion(kind, metadata, options)
         grace_s = strategy_of(kind).grace_period_s(item, options.grace_period_seconds)
-        before = metadata.get("deletionGracePeriodSeconds")
-        if before is not None:
-            grace_s = min(grace_s, before)
-        if not grace_s and not finalizers and not _waits_for_content(item):
+        old_grace_s = metadata.get("deletionGracePeriodSeconds")
+        if old_grace_s is not None:
+            grace_s = min(grace_s, old_grace_s)
+        if not grace_s and not finalizers and not _has_namespace_finalizers(item):
             return Delete(KeyRange(row.key))
-        if before == grace_s and finalizers == metadata.get("finalizers", []):
+        if old_grace_s == grace_s and finalizers == metadata.get("finalizers", []):
             return None
-        if before is None and "generation" in metadata:
+        if old_grace_s is None and "generation" in metadata:
             metadata["generation"] += 1
-        ends = self._clock.now() + timedelta(seconds=grace_s)
+        deadline = self._clock.now() + timedelta(seconds=grace_s)
         metadata |= {
-            "deletionTimestamp": rfc3339(ends),
+            "deletionTimestamp": rfc3339(deadline),
             "deletionGracePeriodSeconds": grace_s,
             "finalizers": finalizers,
         }
         if not finalizers:
             del metadata["finalizers"]
-        if _waits_for_content(item):
+        if _has_namespace_finalizers(item):
             item["status"] = {**item.get("status", {}), "phase": "Terminating"}
-        return Put(row.key, encode_change(kind, item, row), row.lease)
+        return Put(row.key, encode_update(kind, item, row), row.lease)
 
 
 def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: DeleteOptions) -> Object:
-    """Return what stands for an unreadable row that can be deleted. Raises `StatusError`."""
+    """Return a metadata-only stand-in for an unreadable row. Raises `StatusError`."""
     if options.preconditions.get("uid"):
         # The caller means an object that it has read, and this row may be another one.
         raise StatusError("InternalError", unreadable_message(kind, row.key, reason))
@@ -156,13 +168,19 @@ def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: Delete
     return item
 
 
-def _finalizers(kind: ResourceKind, metadata: dict[str, Any], options: DeleteOptions) -> list[str]:
-    """Return the finalizers of a deleted object: one says what happens to those that it owns."""
+def _finalizers_for_deletion(
+    kind: ResourceKind, metadata: dict[str, Any], options: DeleteOptions
+) -> list[str]:
+    """Return an object's finalizers, adjusted to the deletion's `propagationPolicy`."""
     present, policy = list(metadata.get("finalizers", ())), options.propagation_policy
-    own = strategy_of(kind).finalizer
-    if own and "deletionTimestamp" not in metadata and own not in present:
-        present.append(own)
-    others = [one for one in present if one not in (ORPHAN, FOREGROUND)]
+    strategy_finalizer = strategy_of(kind).finalizer
+    if (
+        strategy_finalizer
+        and "deletionTimestamp" not in metadata
+        and strategy_finalizer not in present
+    ):
+        present.append(strategy_finalizer)
+    others = [name for name in present if name not in (ORPHAN, FOREGROUND)]
     if not policy and options.orphan_dependents is None:
         orphans = strategy_of(kind).orphans_by_default and others == present
         return [*others, ORPHAN] if orphans else present
@@ -171,30 +189,31 @@ def _finalizers(kind: ResourceKind, metadata: dict[str, Any], options: DeleteOpt
     return [*others, FOREGROUND] if policy == "Foreground" else others
 
 
-def is_finished(item: Object) -> bool:
-    """Return whether nothing keeps a deleted object any more."""
+def is_finalized(item: Object) -> bool:
+    """Return whether a terminating object can be removed, like `ShouldDeleteDuringUpdate`."""
     metadata = item["metadata"]
     return (
         bool(metadata.get("deletionTimestamp"))
         and not metadata.get("finalizers")
         and not metadata["deletionGracePeriodSeconds"]
-        and not _waits_for_content(item)
+        and not _has_namespace_finalizers(item)
     )
 
 
-def _waits_for_content(item: Object) -> bool:
-    """Return whether an object is a namespace that is not empty yet."""
+def _has_namespace_finalizers(item: Object) -> bool:
+    """Return whether an object is a Namespace whose `spec.finalizers` still hold it."""
     return item["kind"] == "Namespace" and bool(item.get("spec", {}).get("finalizers"))
 
 
-def check_preconditions(kind: ResourceKind, item: Object, options: DeleteOptions) -> None:
-    """Check that an object is the one that a client wants to delete. Raises `StatusError`."""
-    metadata, wanted = item["metadata"], options.preconditions
-    for name, title in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
-        if wanted.get(name) not in (None, metadata[name]):
+def check_preconditions(kind: ResourceKind, item: AnyObject, options: DeleteOptions) -> None:
+    """Raise a 409 `StatusError` unless the `uid` and `resourceVersion` preconditions hold."""
+    metadata: Mapping[str, Any] = item["metadata"]
+    preconditions = options.preconditions
+    for name, label in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
+        if preconditions.get(name) not in (None, metadata[name]):
             raise conflict(
                 kind,
                 metadata["name"],
-                f"the {title} in the precondition ({wanted[name]}) does not match the {title} in "
-                f"record ({metadata[name]})",
+                f"the {label} in the precondition ({preconditions[name]}) does not match the "
+                f"{label} in record ({metadata[name]})",
             )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import EVENTS
@@ -26,7 +26,7 @@ class RegistryEventSink:
     def __init__(self, registry: Registry, clock: Clock, component: str) -> None:
         self._registry = registry
         self._component = component
-        # Like client-go's, the names end with nanoseconds in hexadecimal. Counting keeps them unique.
+        # As in client-go, names end with hexadecimal nanoseconds. Counting up keeps them unique.
         self._name_suffix = int(clock.now().timestamp() * 1e9)
 
     async def create(self, events: Sequence[Event]) -> list[str]:
@@ -57,7 +57,7 @@ class RegistryEventSink:
             **event,
             "metadata": {"name": name, **event["metadata"]},
             "source": {"component": self._component},
-            "eventTime": None,
+            "eventTime": cast("str", None),  # Go writes a zero time as null
             "reportingComponent": self._component,
             "reportingInstance": "",
         }

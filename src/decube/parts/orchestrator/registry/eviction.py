@@ -1,14 +1,15 @@
-"""Evictions: deletions of pods that respect disruption budgets.
+"""The `eviction` subresource of pods, like `EvictionREST`: a deletion that respects PDBs.
 
-A budget counts the disruptions that it still allows. An eviction takes one of them first, with the
-pod's name, so that two evictions cannot use the same one. Its controller counts again when the pod
-is gone. A pod that is not ready costs none, because it does not count as healthy.
+An eviction first decrements `status.disruptionsAllowed` of the PodDisruptionBudget and adds the pod
+to `status.disruptedPods`, so two evictions cannot use the same disruption. The disruption
+controller recounts when the pod is gone. An unready pod is not counted as healthy, so it may use
+none.
 """
 
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -17,8 +18,8 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import POD_DISRUPTION_BUDGETS, PODS
-from decube.parts.orchestrator.model.nodes import ready_status
-from decube.parts.orchestrator.model.pods import is_record
+from decube.parts.orchestrator.model.metadata import is_terminating, key_of
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_ready, is_record
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
@@ -28,71 +29,73 @@ from decube.parts.orchestrator.registry.storage.unreadable import unreadable_mes
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod, PodCondition, PodDisruptionBudget
     from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
-_NOT_RUNNING: Final = ("Pending", "Succeeded", "Failed")
-_EVICTED: Final = {
+_NOT_RUNNING: Final = ("Pending", *TERMINAL_PHASES)
+_DISRUPTION_TARGET: Final[PodCondition] = {
     "type": "DisruptionTarget",
     "status": "True",
     "reason": "EvictionByEvictionAPI",
     "message": "Eviction API: evicting",
 }
-"""Jobs can ignore the failures of pods with this condition."""
+"""A Job's `podFailurePolicy` can match this condition to ignore the failure."""
 
 
 async def evict(
-    store: Store, resources: Registry, clock: Clock, pod: Object, options: DeleteOptions
+    store: Store, registry: Registry, clock: Clock, pod: Pod, options: DeleteOptions
 ) -> None:
-    """Delete a pod, if all of its budgets allow it. Raises `StatusError`."""
+    """Delete a pod if its PodDisruptionBudget allows it. Raises `StatusError`."""
     metadata = pod["metadata"]
     if is_record(pod):
-        # Clients that drain a node then continue, as if the pod had ended.
-        text = f'pods "{metadata["name"]}" not found on a node: it is only a record, so delete it'
-        raise StatusError("NotFound", text, name=metadata["name"], kind="pods")
+        # Clients that drain a node then continue, as if the pod were gone.
+        message = (
+            f'pods "{metadata["name"]}" not found on a node: it is only a record, so delete it'
+        )
+        raise StatusError("NotFound", message, name=metadata["name"], kind="pods")
     options.preconditions.setdefault("uid", metadata["uid"])
     check_preconditions(PODS, pod, options)
     options.preconditions.pop("resourceVersion", None)  # the condition changes it
     now = rfc3339(clock.now())
-    status = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
-    if pod.get("status", {}).get("phase") not in _NOT_RUNNING and not metadata.get(
-        "deletionTimestamp"
-    ):
+    status_write = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
+    if pod.get("status", {}).get("phase") not in _NOT_RUNNING and not is_terminating(pod):
         budgets = await _budgets_of(store, pod)
         if len(budgets) > 1:
-            text = (
+            message = (
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource "
                 "does not support."
             )
-            raise StatusError("InternalError", text)
-        for budget in (one for one in budgets if not _is_free(pod, one)):
-            place = (metadata["namespace"], budget["metadata"]["name"])
-            change = partial(_disrupted, pod=metadata["name"], now=now)
-            await resources.update(POD_DISRUPTION_BUDGETS, place, change, status)
+            raise StatusError("InternalError", message)
+        if budgets and not _needs_no_disruption(pod, budgets[0]):
+            change = partial(_with_disruption, pod=metadata["name"], now=now)
+            await registry.update(POD_DISRUPTION_BUDGETS, key_of(budgets[0]), change, status_write)
 
-    def mark(item: Object) -> Object:
-        check_preconditions(PODS, item, options)
-        old, new = item.get("status", {}), conditions.pod_condition(_EVICTED, now)
-        found = conditions.with_condition(old.get("conditions"), new)
-        return {**item, "status": {**old, "conditions": found}}
+    def add_condition(current: Pod) -> Pod:
+        check_preconditions(PODS, current, options)
+        status, condition = (
+            current.get("status", {}),
+            conditions.pod_condition(_DISRUPTION_TARGET, now),
+        )
+        updated = conditions.with_condition(status.get("conditions"), condition)
+        return {**current, "status": {**status, "conditions": updated}}
 
-    await resources.update(PODS, (metadata["namespace"], metadata["name"]), mark, status)
-    # The eviction was reviewed, not the deletion.
-    await resources.delete(PODS, metadata["namespace"], metadata["name"], options, None)
+    await registry.update(PODS, key_of(pod), add_condition, status_write)
+    # Admission has seen the eviction, and does not run again for the deletion.
+    await registry.delete(PODS, metadata["namespace"], metadata["name"], options, None)
 
 
-def _is_free(pod: Object, budget: Object) -> bool:
-    """Return whether a pod can go without a disruption, because it is not ready."""
-    if ready_status(pod) == "True":
+def _needs_no_disruption(pod: Pod, budget: PodDisruptionBudget) -> bool:
+    """Return whether an unready pod may be evicted under `unhealthyPodEvictionPolicy`."""
+    if is_ready(pod):
         return False
     status = budget.get("status") or {}
-    is_met: bool = status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
+    is_met = status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
     return is_met or budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
 
 
-async def _budgets_of(store: Store, pod: Object) -> list[Object]:
-    """Return the budgets that select a pod."""
+async def _budgets_of(store: Store, pod: Pod) -> list[PodDisruptionBudget]:
+    """Read the PodDisruptionBudgets that select a pod from the store, not from a cache."""
     metadata = pod["metadata"]
     query = ListQuery(
         namespace=metadata["namespace"], selection=SelectionPredicate(POD_DISRUPTION_BUDGETS)
@@ -101,34 +104,34 @@ async def _budgets_of(store: Store, pod: Object) -> list[Object]:
     for key, reason in page.unreadable.items():  # it may protect this pod
         raise StatusError("InternalError", unreadable_message(POD_DISRUPTION_BUDGETS, key, reason))
     budgets = [decode(POD_DISRUPTION_BUDGETS, row.value, row.mod_revision) for row in page.rows]
-    return [one for one in budgets if _selects(one, metadata.get("labels", {}))]
+    return [budget for budget in budgets if _selects(budget, metadata.get("labels", {}))]
 
 
-def _selects(budget: Object, labels: dict[str, str]) -> bool:
+def _selects(budget: PodDisruptionBudget, labels: dict[str, str]) -> bool:
     selector = budget["spec"].get("selector")
     if selector is None:
         return False
     return msgspec.convert(selector, LabelSelector).selector().matches(labels)
 
 
-def _disrupted(budget: Object, pod: str, now: str) -> Object:
-    """Return a budget after it allowed a disruption. Raises `StatusError`."""
-    status: dict[str, Any] = budget.get("status") or {}
+def _with_disruption(budget: PodDisruptionBudget, pod: str, now: str) -> PodDisruptionBudget:
+    """Return a budget with one disruption used, like `checkAndDecrement`. Raises `StatusError`."""
+    status = budget.get("status") or {}
     name = budget["metadata"]["name"]
-    is_counted = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)
+    is_observed = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)
     allowed = status.get("disruptionsAllowed", 0)
-    if not is_counted or allowed < 1:
-        healthy, wanted = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
-        text = (
-            f"The disruption budget {name} needs {wanted} healthy pods and has {healthy} currently"
-            if is_counted
+    if not is_observed or allowed < 1:
+        healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
+        message = (
+            f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
+            if is_observed
             else f"The disruption budget {name} is still being processed by the server."
         )
         raise StatusError(
             "TooManyRequests",
             "Cannot evict pod as it would violate the pod's disruption budget.",
-            causes=[{"reason": "DisruptionBudget", "message": text}],
-            retryAfterSeconds=0 if is_counted else 10,
+            causes=[{"reason": "DisruptionBudget", "message": message}],
+            retryAfterSeconds=0 if is_observed else 10,
         )
     disrupted = {**(status.get("disruptedPods") or {}), pod: now}
     status = {**status, "disruptionsAllowed": allowed - 1, "disruptedPods": disrupted}

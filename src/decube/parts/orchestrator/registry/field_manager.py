@@ -1,4 +1,4 @@
-"""The managed fields of the kinds that the API serves."""
+"""Maintains `metadata.managedFields` on create and update, like `managedfields.FieldManager`."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normal
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.patches.managed.entries import (
-    Writer,
+    FieldWriter,
     record_create,
     record_update,
 )
-from decube.parts.orchestrator.registry.patches.managed.field_sets import MEMBER, Fields
+from decube.parts.orchestrator.registry.patches.managed.field_sets import MEMBER, FieldSet
 from decube.parts.orchestrator.registry.patches.managed.shapes import shape_of
 from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
 
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.options import WriteOptions
 
 _KINDS_MAX: Final = 1024
-# What a write of the status ignores besides the spec.
+# The fields that an update of `status` resets besides `spec`, like `GetResetFields`.
 _METADATA: Final = {"f:metadata": MEMBER}
-_STATUS_IGNORES: Final[dict[str, Fields]] = {
+_STATUS_RESET_FIELDS: Final[dict[str, FieldSet]] = {
     "deployments.apps": {"f:metadata": {"f:labels": MEMBER}},
     "pods": {"f:metadata": {"f:deletionTimestamp": MEMBER, "f:ownerReferences": MEMBER}},
     "deviceclasses.resource.k8s.io": _METADATA,
@@ -39,37 +39,37 @@ _STATUS_IGNORES: Final[dict[str, Fields]] = {
 
 
 def track_create(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
-    """Set the managed fields of a new object."""
+    """Set `managedFields` of a new object, unless a server-side apply has done so."""
     if not options.is_applied:
         now = item["metadata"]["creationTimestamp"]
         record_create(item, type_of_kind(kind), writer_of(kind, options, now))
 
 
 def track_update(
-    kind: ResourceKind, item: Object, before: Object, options: WriteOptions, now: str
+    kind: ResourceKind, item: Object, old: Object, options: WriteOptions, now: str
 ) -> None:
-    """Set the managed fields of a changed object."""
+    """Update `managedFields` of a changed object, unless a server-side apply has done so."""
     if not options.is_applied:
-        record_update(item, before, type_of_kind(kind), writer_of(kind, options, now))
+        record_update(item, old, type_of_kind(kind), writer_of(kind, options, now))
 
 
-def is_unchanged(item: Object, before: Object) -> bool:
-    """Return whether two versions of an object differ at most in the times of their entries."""
-    listed, old = (one["metadata"].get("managedFields") or [] for one in (item, before))
-    if len(listed) != len(old) or item.get("spec") != before.get("spec"):
+def is_unchanged(new: Object, old: Object) -> bool:
+    """Return whether an update is a no-op, ignoring the timestamps in `managedFields`."""
+    new_entries, old_entries = (item["metadata"].get("managedFields") or [] for item in (new, old))
+    if len(new_entries) != len(old_entries) or new.get("spec") != old.get("spec"):
         return False
-    if listed != old and [{**one, "time": ""} for one in listed] != [
-        {**one, "time": ""} for one in old
+    if new_entries != old_entries and [{**entry, "time": ""} for entry in new_entries] != [
+        {**entry, "time": ""} for entry in old_entries
     ]:
         return False
-    metadata = {**item["metadata"], "resourceVersion": before["metadata"]["resourceVersion"]}
-    if old:
-        metadata["managedFields"] = old
-    return {**item, "metadata": metadata} == before
+    metadata = {**new["metadata"], "resourceVersion": old["metadata"]["resourceVersion"]}
+    if old_entries:
+        metadata["managedFields"] = old_entries
+    return {**new, "metadata": metadata} == old
 
 
 def type_of_kind(kind: ResourceKind) -> ObjectType:
-    """Return the type of a kind's objects."""
+    """Return the type with which the field ownership of a kind is tracked."""
     return _built_in_type(kind) if kind.custom is None else compiled_schema(kind.custom).object_type
 
 
@@ -79,20 +79,20 @@ def _built_in_type(kind: ResourceKind) -> ObjectType:
     return ObjectType(shape_of(struct), normalize({}, struct, UnknownFields()))
 
 
-def writer_of(kind: ResourceKind, options: WriteOptions, now: str) -> Writer:
-    """Return the client of a write."""
-    return Writer(
+def writer_of(kind: ResourceKind, options: WriteOptions, now: str) -> FieldWriter:
+    """Return the field manager of a write request."""
+    return FieldWriter(
         manager=options.manager,
         api_version=kind.api_version,
         time=now,
         subresource=options.subresource,
-        ignored=_ignored(kind, options.subresource),
+        ignored=_reset_fields(kind, options.subresource),
     )
 
 
 @lru_cache(_KINDS_MAX)
-def _ignored(kind: ResourceKind, subresource: str) -> Fields:
-    """Return the fields that a write does not change even if they differ."""
+def _reset_fields(kind: ResourceKind, subresource: str) -> FieldSet:
+    """Return the fields that a write to this subresource cannot change, and so never owns."""
     if subresource == "status":
-        return {"f:spec": MEMBER, **_STATUS_IGNORES.get(kind.group_resource, {})}
+        return {"f:spec": MEMBER, **_STATUS_RESET_FIELDS.get(kind.group_resource, {})}
     return {"f:status": MEMBER} if "status" in kind.subresources and not subresource else {}

@@ -1,16 +1,17 @@
-"""Keeps deletions working on a full store.
+"""Keeps deletions working when the store is over its quota.
 
-A deletion often begins with a write: a `deletionTimestamp`, or the removal of a finalizer or an
-owner. The embedded store accepts these beyond its quota. A full etcd accepts no put at all, so
-there an object is removed at once instead of being marked, unless a finalizer protects something.
+A deletion often begins with a put: setting `deletionTimestamp`, or removing a finalizer or an
+owner. The embedded store accepts such puts beyond its quota. A full etcd accepts none, so there an
+object is removed without its grace period, unless a finalizer protects something.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.finalizers import FOREGROUND
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     is_deletion_requested,
@@ -24,17 +25,18 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
     from decube.kit.errors import Exhausted
+    from decube.parts.orchestrator.model.api import PersistentVolume
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.store.protocol import Store
 
 _GROWTH_BYTES_MAX: Final = 4096
-"""What a step of a deletion can add to an object."""
-_RELEASING: Final = ("jobs.batch", "persistentvolumes")
-"""The kinds whose status must change before a deleted pod or a claim's volume can go."""
-_DISPENSABLE: Final = (FOREGROUND, "batch.kubernetes.io/job-tracking")
-"""The finalizers that only order or count deletions."""
+"""How much an update may enlarge an object and still count as part of a deletion."""
+_RELEASING_KINDS: Final = ("jobs.batch", "persistentvolumes")
+"""The kinds whose `status` must be updated before a deleted pod or volume can be removed."""
+_SKIPPABLE_FINALIZERS: Final = (FOREGROUND, "batch.kubernetes.io/job-tracking")
+"""Finalizers that only order or count deletions, and protect no data."""
 
 
 def is_full(error: Exhausted) -> bool:
@@ -42,54 +44,60 @@ def is_full(error: Exhausted) -> bool:
     return error.details.get("reason") == QUOTA
 
 
-def advances_deletion(request: AdmissionAttributes, growth_bytes: int) -> bool:
-    """Return whether an update is a step of a deletion."""
-    before, after = (request.old or {})["metadata"], (request.item or {})["metadata"]
+def advances_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
+    """Return whether an update is a step of a deletion, which a full store should accept."""
+    old, new = (attributes.old or {})["metadata"], (attributes.new or {})["metadata"]
     if growth_bytes > _GROWTH_BYTES_MAX:
         return False
-    if subresource := request.client.subresource:
-        is_release = request.client.user is None and request.kind.group_resource in _RELEASING
-        is_deleted = bool(before.get("deletionTimestamp"))
+    if subresource := attributes.options.subresource:
+        is_release = (
+            attributes.options.user is None and attributes.kind.group_resource in _RELEASING_KINDS
+        )
+        is_deleted = bool(old.get("deletionTimestamp"))
         return subresource in ("status", "finalize") and (is_deleted or is_release)
-    return _holds(after) < _holds(before) or _advances_local_volume(request)
+    return _count_holds(new) < _count_holds(old) or _advances_local_volume(attributes)
 
 
-def _advances_local_volume(request: AdmissionAttributes) -> bool:
-    """Return whether a controller requests the deletion of files, or an agent confirms that."""
-    old, new = request.old or {}, request.item or {}
-    if request.kind.group_resource != "persistentvolumes" or not is_local(old):
+def _advances_local_volume(attributes: AdmissionAttributes) -> bool:
+    """Return whether an update requests or confirms the deletion of a local volume's files."""
+    old = cast("PersistentVolume", attributes.old or {})
+    new = cast("PersistentVolume", attributes.new or {})
+    if attributes.kind is not PERSISTENT_VOLUMES or not is_local(old):
         return False
-    if request.client.user is None:
+    if attributes.options.user is None:
         return DELETED_CLAIM in new["metadata"].get("annotations", {})
     return is_deletion_requested(old) and state_of(new) != state_of(old)
 
 
-def _holds(metadata: dict[str, Any]) -> int:
-    """Return the number of finalizers, owners and blocked owners: each can delay a deletion."""
+def _count_holds(metadata: dict[str, Any]) -> int:
+    """Count the finalizers, owners and `blockOwnerDeletion` flags: each can delay a deletion."""
     owners = metadata.get("ownerReferences", ())
     blocked = sum(bool(owner.get("blockOwnerDeletion")) for owner in owners)
     return len(metadata.get("finalizers", ())) + len(owners) + blocked
 
 
 def require_removable(kind: ResourceKind, item: Object) -> None:
-    """Raise `StatusError` unless an object that cannot be marked as deleted can be removed at once."""
+    """Raise `StatusError` if a finalizer forbids removing the object without a further write."""
     metadata = item["metadata"]
-    finalizers = [name for name in metadata.get("finalizers", ()) if name not in _DISPENSABLE]
+    finalizers = [
+        name for name in metadata.get("finalizers", ()) if name not in _SKIPPABLE_FINALIZERS
+    ]
     if finalizers:
         raise StatusError(
             "InternalError",
-            f'database space exceeded: {kind.group_resource} "{metadata["name"]}" must wait for the '
-            f"finalizer {finalizers[0]}, which needs a write: free space with other objects first",
+            f'database space exceeded: {kind.group_resource} "{metadata["name"]}" must wait for '
+            f"the finalizer {finalizers[0]}, which needs a write: free space with other objects "
+            "first",
         )
 
 
-async def delete_contents(
+async def delete_namespace_contents(
     store: Store,
     kinds: Iterable[ResourceKind],
     namespace: str,
     delete: Callable[[ResourceKind, str], Awaitable[object]],
 ) -> None:
-    """Delete all objects of a namespace. Raises the first `StatusError`, after it has tried all."""
+    """Try to delete every object in a namespace, then raise the first `StatusError`, if any."""
     rejections = []
     for kind in {kind.key_prefix: kind for kind in kinds if kind.is_namespaced}.values():
         keys = RangeRequest(range=KeyRange.prefix(kind.key(namespace, "")), keys_only=True)

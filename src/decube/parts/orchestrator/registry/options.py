@@ -1,4 +1,4 @@
-"""How a client wants something written, and what it is told besides the answer."""
+"""The options of write and delete requests."""
 
 from __future__ import annotations
 
@@ -13,37 +13,39 @@ FieldValidation = Literal["Strict", "Warn", "Ignore"]
 
 
 class WriteOptions(msgspec.Struct, kw_only=True):
-    """The options of a write. `manager` names the client in `managedFields`.
-
-    `user` is None for what this server writes by itself. `warnings` gets texts for the client.
-    `strict_errors` has what is wrong with its text, and counts like unknown fields.
-    `subresource` is the part of the object that is written. `is_applied`: the object has its
-    managed fields already. `is_forced`: an apply takes fields from other managers. `authorize_create`
-    raises `Refused` if an apply must not create the object, and `authorize_grant` if the user must not
-    write this role, binding or credential in place of the stored one. `created_name` gets the name
-    of a new object for the audit log, also if it is rejected.
-    `patch_weight` is set if the change of an update is pure, so that `kit.offload` can run it.
-    `is_cleanup`: this server deletes an object whose owner, namespace or definition was deleted.
-    """
+    """The options and context of one write, like `CreateOptions` and `PatchOptions`."""
 
     user: User | None = None
+    """The authenticated user; None for the writes of controllers in this server."""
     manager: str = ""
+    """The `fieldManager`."""
     validation: FieldValidation = "Warn"
     is_dry_run: bool = False
     subresource: str = ""
     is_applied: bool = False
+    """Whether this is a server-side apply, which has computed `managedFields` already."""
     is_forced: bool = False
+    """The `force` of a server-side apply: take over fields from other managers."""
     patch_weight: int | None = None
+    """The `kit.offload` weight of the update function, if it is pure and may run in a thread."""
     is_cleanup: bool = False
+    """Whether a controller deletes an object because its owner, namespace or CRD was deleted."""
     authorize_create: Callable[[], None] = lambda: None
-    authorize_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = None
+    """Raises `StatusError` if an apply may not create the missing object."""
+    authorize_grant: Callable[[dict[str, Any], dict[str, Any] | None], Awaitable[None]] | None = (
+        None
+    )
+    """Raises `StatusError` if replacing the old object with the new one escalates privileges."""
     warnings: list[str] = msgspec.field(default_factory=list)
+    """Output: the `Warning` headers of the response."""
     strict_errors: list[str] = msgspec.field(default_factory=list)
+    """Problems in the request body, such as duplicate fields, for `fieldValidation`."""
     created_name: str = ""
+    """Output: the name of the new object for the audit log, even if it is rejected."""
 
 
 class DeleteOptions(msgspec.Struct, kw_only=True):
-    """The options of a deletion, in the names of the API."""
+    """Kubernetes' `DeleteOptions`."""
 
     grace_period_seconds: int | None = msgspec.field(default=None, name="gracePeriodSeconds")
     propagation_policy: str = msgspec.field(default="", name="propagationPolicy")
@@ -52,12 +54,12 @@ class DeleteOptions(msgspec.Struct, kw_only=True):
     dry_run: list[str] = msgspec.field(default_factory=list, name="dryRun")
 
 
-def parse_delete_options(found: dict[str, Any]) -> DeleteOptions:
-    """Read the options in a body. Raises `msgspec.ValidationError`."""
-    return msgspec.convert(found, DeleteOptions)
+def parse_delete_options(body: dict[str, Any]) -> DeleteOptions:
+    """Parse the body of a DELETE request. Raises `msgspec.ValidationError`."""
+    return msgspec.convert(body, DeleteOptions)
 
 
 def encode_delete_options(options: DeleteOptions) -> dict[str, Any]:
-    """Return options as the API has them, without those that are not set."""
-    found = msgspec.to_builtins(options)
-    return {name: value for name, value in found.items() if value not in (None, "", {}, [])}
+    """Return the options as a JSON object without the unset fields, for admission."""
+    fields = msgspec.to_builtins(options)
+    return {name: value for name, value in fields.items() if value not in (None, "", {}, [])}

@@ -1,24 +1,28 @@
-"""Reserves the cluster IPs and node ports of Services, and the pod ranges of nodes.
+"""Allocates the cluster IPs and node ports of Services, and reserves the pod CIDRs of nodes.
 
-That happens in the transaction that writes the object. A reservation is a key that only one can
-create. So two servers never give the same address.
+A reservation is a key that is created in the same transaction as its object, so two servers never
+allocate the same value:
 
     /decube/kubernetes/reserved/cluster-ips/10.96.71.5    default/web
     /decube/kubernetes/reserved/node-ports/30080          default/web
     /decube/kubernetes/reserved/pod-ranges/10.240.3.0     worker-1
 
-The first try takes numbers that follow from the id of the Service, without reading others. If one
-is taken, the next try reads all reservations.
+The first attempt derives its values from the Service's uid and reads nothing. After a collision,
+the next attempt reads all reservations.
+
+Each cluster IP also gets an IPAddress object. An address for which a client has created an
+IPAddress is not allocated.
 """
 
 from __future__ import annotations
 
 import uuid
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES
+from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
 from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.transactions import (
@@ -29,120 +33,129 @@ from decube.parts.orchestrator.registry.storage.transactions import (
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Node, Service, ServiceSpec
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.model.networks import AllocationRange
     from decube.store.protocol import Store
     from decube.store.types import Operation
 
-_ROOT: Final = "/decube/kubernetes/reserved/"
-_NEW_MAX: Final = 118
-"""The reservations of one write: etcd allows 128 operations in a transaction."""
+_KEY_PREFIX: Final = "/decube/kubernetes/reserved/"
+_RESERVATIONS_MAX: Final = 118
+"""The most reservations that one write can change: etcd allows 128 operations in a transaction."""
+_IP_ADDRESS_LABELS: Final = {
+    "ipaddress.kubernetes.io/ip-family": "IPv4",
+    "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
+}
 
 
 async def reserve(
-    store: Store, kind: ResourceKind, item: Object, before: Object | None, *, is_sure: bool
+    store: Store, kind: ResourceKind, item: Object, old_item: Object | None, *, read_all: bool
 ) -> tuple[Object, ExtraOperations]:
-    """Return a Service with all its numbers, and what else its transaction must do.
+    """Allocate a Service's missing IP and ports. Return it with the operations that reserve them.
 
-    Other kinds stay as they are. With `is_sure`, the reservations of others are read before. Raises
-    `StatusError`.
+    A node only reserves its pod CIDR, and other kinds nothing. With `read_all`, the existing
+    reservations are read first. Raises `StatusError`.
     """
     if kind is NODES:
-        return item, _range_of_pods(item, before)
+        return item, _reserve_pod_cidr(cast("Node", item), cast("Node | None", old_item))
     if kind is not SERVICES:
         return item, NO_EXTRA_OPERATIONS
-    own = _claims(before) if before else set()
-    search = _Search(item, own, await _taken(store) if is_sure else set())
-    search.fill(is_new=before is None)
-    new, old = sorted(search.new), sorted(own - _claims(search.item))
-    _limit(len(new) + len(old))
-    place = "{namespace}/{name}".format_map(item["metadata"]).encode()
-    addresses = _addresses(new)
-    keys = (*map(_key, new), *map(address_key, addresses))
-    writes = (
-        *(Put(_key(name), place) for name in new),
-        *(put_address(address, item) for address in addresses),
-        *_releases(old),
+    service = cast("Service", item)
+    held = _reservations_of(cast("Service", old_item)) if old_item else set()
+    allocator = _ServiceAllocator(
+        service, held, await _read_reservations(store) if read_all else set()
     )
-    return search.item, ExtraOperations(tuple(revision_equals(key, 0) for key in keys), writes)
+    allocator.allocate(is_new=old_item is None)
+    added, removed = sorted(allocator.reserved), sorted(held - _reservations_of(allocator.service))
+    _limit_reservations(len(added) + len(removed))
+    holder = "{namespace}/{name}".format_map(item["metadata"]).encode()
+    addresses = _cluster_ips_among(added)
+    keys = (*map(_reservation_key, added), *map(_ip_address_key, addresses))
+    writes = (
+        *(Put(_reservation_key(name), holder) for name in added),
+        *(_put_ip_address(address, service) for address in addresses),
+        *_delete_reservations(removed),
+    )
+    compares = tuple(revision_equals(key, 0) for key in keys)
+    return cast("Object", allocator.service), ExtraOperations(compares, writes)
 
 
-def _limit(reservations: int) -> None:
-    if reservations > _NEW_MAX:
+def _limit_reservations(count: int) -> None:
+    if count > _RESERVATIONS_MAX:
         raise StatusError(
-            "BadRequest", f"a Service can have at most {_NEW_MAX} new or old node ports"
+            "BadRequest", f"a Service can have at most {_RESERVATIONS_MAX} new or old node ports"
         )
 
 
-def released(kind: ResourceKind, item: Object) -> ExtraOperations:
-    """Return what the transaction that deletes an object must do."""
+def release_operations(kind: ResourceKind, item: Object) -> ExtraOperations:
+    """Return the operations that release the reservations of a deleted Service or node."""
     if kind is NODES:
-        key = _range_key(item)
+        key = _pod_cidr_key(cast("Node", item))
         return ExtraOperations((), (Delete(KeyRange(key)),)) if key else NO_EXTRA_OPERATIONS
     return (
-        ExtraOperations((), _releases(sorted(_claims(item))))
+        ExtraOperations((), _delete_reservations(sorted(_reservations_of(cast("Service", item)))))
         if kind is SERVICES
         else NO_EXTRA_OPERATIONS
     )
 
 
-async def released_by_name(
-    store: Store, kind: ResourceKind, place: tuple[str, str]
+async def release_operations_by_name(
+    store: Store, kind: ResourceKind, key: ObjectKey
 ) -> ExtraOperations:
-    """Return the same for an unreadable row: the reservations themselves name their holder."""
+    """Like `release_operations` for an unreadable row, by finding the reservations that name it."""
     if kind not in (NODES, SERVICES):
         return NO_EXTRA_OPERATIONS
-    holder = "/".join(filter(None, place)).encode()
-    found = await store.range(RangeRequest(range=KeyRange.prefix(_ROOT.encode())))
-    names = [_name_of(row.key) for row in found.kvs if row.value == holder]
-    return ExtraOperations((), _releases(names[:_NEW_MAX]))
+    holder = "/".join(filter(None, key)).encode()
+    result = await store.range(RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode())))
+    names = [_reservation_name(row.key) for row in result.kvs if row.value == holder]
+    return ExtraOperations((), _delete_reservations(names[:_RESERVATIONS_MAX]))
 
 
-def _name_of(key: bytes) -> str:
-    return key.decode(errors="replace").removeprefix(_ROOT)
+def _reservation_name(key: bytes) -> str:
+    return key.decode(errors="replace").removeprefix(_KEY_PREFIX)
 
 
-def _range_of_pods(node: Object, before: Object | None) -> ExtraOperations:
-    """Return what reserves the range of a node that has just got one."""
-    key = _range_key(node)
-    if not key or (before is not None and _range_key(before)):
+def _reserve_pod_cidr(node: Node, old: Node | None) -> ExtraOperations:
+    """Return the operations that reserve a node's newly assigned `spec.podCIDR`."""
+    key = _pod_cidr_key(node)
+    if not key or (old is not None and _pod_cidr_key(old)):
         return NO_EXTRA_OPERATIONS
     return ExtraOperations(
         (revision_equals(key, 0),), (Put(key, node["metadata"]["name"].encode()),)
     )
 
 
-def _range_key(node: Object) -> bytes:
+def _pod_cidr_key(node: Node) -> bytes:
     network = node.get("spec", {}).get("podCIDR", "")
-    return _key(f"pod-ranges/{network.partition('/')[0]}") if network else b""
+    return _reservation_key(f"pod-ranges/{network.partition('/')[0]}") if network else b""
 
 
-def _releases(names: list[str]) -> tuple[Operation, ...]:
-    keys = (*map(_key, names), *map(address_key, _addresses(names)))
+def _delete_reservations(names: list[str]) -> tuple[Operation, ...]:
+    keys = (*map(_reservation_key, names), *map(_ip_address_key, _cluster_ips_among(names)))
     return tuple(Delete(KeyRange(key)) for key in keys)
 
 
-def _addresses(names: list[str]) -> list[str]:
-    """Return the addresses among reservations."""
-    start = CLUSTER_IPS.key("")
-    return [name.removeprefix(start) for name in names if name.startswith(start)]
+def _cluster_ips_among(names: list[str]) -> list[str]:
+    """Return the cluster IPs in a list of reservation names."""
+    prefix = CLUSTER_IPS.key("")
+    return [name.removeprefix(prefix) for name in names if name.startswith(prefix)]
 
 
-def _key(name: str) -> bytes:
-    return f"{_ROOT}{name}".encode()
+def _reservation_key(name: str) -> bytes:
+    return f"{_KEY_PREFIX}{name}".encode()
 
 
-async def _taken(store: Store) -> set[str]:
-    """Return the names of all reservations."""
-    everything = RangeRequest(range=KeyRange.prefix(_ROOT.encode()), keys_only=True)
-    found = await store.range(everything)
-    names = {_name_of(row.key) for row in found.kvs}
-    return names | {CLUSTER_IPS.key(address) for address in await used_addresses(store)}
+async def _read_reservations(store: Store) -> set[str]:
+    """Read the names of all reservations, including those implied by IPAddress objects."""
+    everything = RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode()), keys_only=True)
+    result = await store.range(everything)
+    names = {_reservation_name(row.key) for row in result.kvs}
+    return names | {CLUSTER_IPS.key(address) for address in await _ip_addresses_in_use(store)}
 
 
-def _claims(service: Object) -> set[str]:
-    """Return the names of the reservations that a Service has."""
+def _reservations_of(service: Service) -> set[str]:
+    """Return the reservation names for a Service's cluster IPs and node ports."""
     spec = service["spec"]
     ports = [port.get("nodePort") for port in spec.get("ports", ())]
     return {
@@ -151,142 +164,135 @@ def _claims(service: Object) -> set[str]:
     }
 
 
-def _allocated(numbers: AllocationRange) -> str:
-    return f"provided {numbers.noun} is already allocated"
+def _already_allocated(pool: AllocationRange) -> str:
+    return f"provided {pool.noun} is already allocated"
 
 
-class _Search:
-    """Reserves what one Service wants, and chooses what it leaves open."""
+class _ServiceAllocator:
+    """Reserves the IPs and ports that a Service specifies, and picks the missing ones."""
 
-    def __init__(self, item: Object, own: set[str], taken: set[str]) -> None:
-        spec = item["spec"]
+    def __init__(self, service: Service, held: set[str], taken: set[str]) -> None:
+        spec = service["spec"].copy()
         if "ports" in spec:
-            spec = {**spec, "ports": [dict(port) for port in spec["ports"]]}
-        else:
-            spec = dict(spec)
-        self.item = {**item, "spec": spec}
-        self.new: set[str] = set()
-        self._own = own
-        self._taken = taken
-        self._start = uuid.UUID(item["metadata"]["uid"]).int
+            spec["ports"] = [port.copy() for port in spec["ports"]]
+        self.service: Service = {**service, "spec": spec}
+        self.reserved: set[str] = set()
+        self._held = held
+        self._read_reservations = taken
+        self._start_offset = uuid.UUID(service["metadata"]["uid"]).int
 
-    def fill(self, *, is_new: bool) -> None:
-        """Reserve all numbers. Raises `StatusError`."""
-        spec = self.item["spec"]
+    def allocate(self, *, is_new: bool) -> None:
+        """Reserve the cluster IP and all node ports. Raises `StatusError`."""
+        spec = self.service["spec"]
         if spec["type"] == "ExternalName":
             return
         if "clusterIPs" not in spec:
-            text = f'failed to allocate a serviceIP for Service "{self._name}": range is full'
-            spec["clusterIP"] = self._any(CLUSTER_IPS, text)
+            name = name_of(self.service)
+            message = f'failed to allocate a serviceIP for Service "{name}": range is full'
+            spec["clusterIP"] = self._allocate_next(CLUSTER_IPS, message)
             spec["clusterIPs"] = [spec["clusterIP"]]
         elif spec["clusterIPs"] != ["None"]:
-            self._request_addresses(spec["clusterIPs"])
+            self._reserve_cluster_ips(spec["clusterIPs"])
         if spec["type"] in ("NodePort", "LoadBalancer"):
-            self._fill_ports(spec, is_new=is_new)
+            self._allocate_node_ports(spec, is_new=is_new)
         if spec["type"] == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local":
-            self._fill_health_port(spec)
+            self._allocate_health_check_port(spec)
 
-    @property
-    def _name(self) -> str:
-        name: str = self.item["metadata"]["name"]
-        return name
-
-    def _request_addresses(self, addresses: list[str]) -> None:
+    def _reserve_cluster_ips(self, addresses: list[str]) -> None:
         for address in addresses:
-            fault = self._request(CLUSTER_IPS, address)
-            if fault:
-                text = f"failed to allocate IP {address}: {fault}"
-                self._refuse("spec.clusterIPs", addresses, text)
+            problem = self._reserve_value(CLUSTER_IPS, address)
+            if problem:
+                message = f"failed to allocate IP {address}: {problem}"
+                self._reject("spec.clusterIPs", addresses, message)
 
-    def _fill_ports(self, spec: Object, *, is_new: bool) -> None:
+    def _allocate_node_ports(self, spec: ServiceSpec, *, is_new: bool) -> None:
         ports = spec.get("ports", [])
-        for number, port in enumerate(ports):
-            if port.get("nodePort") and (fault := self._request(NODE_PORTS, port["nodePort"])):
-                self._refuse(f"spec.ports[{number}].nodePort", port["nodePort"], fault)
+        for index, port in enumerate(ports):
+            if port.get("nodePort") and (
+                problem := self._reserve_value(NODE_PORTS, port["nodePort"])
+            ):
+                self._reject(f"spec.ports[{index}].nodePort", port["nodePort"], problem)
         if spec["type"] == "LoadBalancer" and not spec.get("allocateLoadBalancerNodePorts"):
             return
         # The protocols of one port, such as TCP and UDP of DNS, share the node port.
         shared = {port["port"]: port["nodePort"] for port in ports if port.get("nodePort")}
         for port in ports:
             if not port.get("nodePort"):
-                _limit(len(self.new))  # each search skips all earlier results
-                found = shared.get(port["port"]) if is_new else None
-                text = "failed to allocate a nodePort: range is full"
-                port["nodePort"] = found or int(self._any(NODE_PORTS, text))
+                _limit_reservations(len(self.reserved))  # each search skips all earlier results
+                same_port = shared.get(port["port"]) if is_new else None
+                message = "failed to allocate a nodePort: range is full"
+                port["nodePort"] = same_port or int(self._allocate_next(NODE_PORTS, message))
                 shared[port["port"]] = port["nodePort"]
 
-    def _fill_health_port(self, spec: Object) -> None:
-        """Reserve the port at which a load balancer asks whether a node has endpoints."""
+    def _allocate_health_check_port(self, spec: ServiceSpec) -> None:
+        """Reserve the `healthCheckNodePort`, or pick one."""
         port = spec.get("healthCheckNodePort")
         if not port:
-            text = "failed to allocate a HealthCheck NodePort 0: range is full"
-            spec["healthCheckNodePort"] = int(self._any(NODE_PORTS, text))
+            message = "failed to allocate a HealthCheck NodePort 0: range is full"
+            spec["healthCheckNodePort"] = int(self._allocate_next(NODE_PORTS, message))
             return
-        is_used = any(port == one.get("nodePort") for one in spec.get("ports", ()))
-        if fault := _allocated(NODE_PORTS) if is_used else self._request(NODE_PORTS, port):
-            text = f"failed to allocate requested HealthCheck NodePort {port}: {fault}"
-            raise internal_error(text)
+        is_used = any(
+            port == service_port.get("nodePort") for service_port in spec.get("ports", ())
+        )
+        if (
+            problem := _already_allocated(NODE_PORTS)
+            if is_used
+            else self._reserve_value(NODE_PORTS, port)
+        ):
+            message = f"failed to allocate requested HealthCheck NodePort {port}: {problem}"
+            raise internal_error(message)
 
-    def _request(self, numbers: AllocationRange, text: str | int) -> str:
-        """Reserve a number that the client wants, and return why that is impossible."""
-        name = numbers.key(text)
-        if name in self._own or name in self.new:
+    def _reserve_value(self, pool: AllocationRange, value: str | int) -> str:
+        """Reserve a specific IP or port. Return why that is impossible, or ""."""
+        name = pool.key(value)
+        if name in self._held or name in self.reserved:
             return ""
-        if not numbers.contains(text):
-            return numbers.out_of_range_message
-        if name in self._taken:
-            return _allocated(numbers)
-        self.new.add(name)
+        if not pool.contains(value):
+            return pool.out_of_range_message
+        if name in self._read_reservations:
+            return _already_allocated(pool)
+        self.reserved.add(name)
         return ""
 
-    def _any(self, numbers: AllocationRange, fault: str) -> str:
-        """Reserve a free number. Raises `StatusError`."""
-        text = numbers.next_free(self._start, self._taken | self._own | self.new)
-        if text is None:
-            raise internal_error(fault)
-        self.new.add(numbers.key(text))
-        return text
+    def _allocate_next(self, pool: AllocationRange, full_message: str) -> str:
+        """Reserve and return a free IP or port. Raises `StatusError` if the range is full."""
+        value = pool.next_free(
+            self._start_offset, self._read_reservations | self._held | self.reserved
+        )
+        if value is None:
+            raise internal_error(full_message)
+        self.reserved.add(pool.key(value))
+        return value
 
-    def _refuse(self, field: str, value: object, text: str) -> None:
-        causes = FieldErrors()
-        causes.invalid(field, value, text)
-        raise invalid(SERVICES, self._name, causes)
-
-
-# MERGED The IPAddress objects that show which Service has an address.
-# MERGED
-# MERGED They are written with the Service, next to the reservation of the address. An address for which a
-# MERGED client has made an object is not given to Services.
-
-_LABELS: Final = {
-    "ipaddress.kubernetes.io/ip-family": "IPv4",
-    "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
-}
+    def _reject(self, field: str, value: object, message: str) -> None:
+        errors = FieldErrors()
+        errors.invalid(field, value, message)
+        raise invalid(SERVICES, name_of(self.service), errors)
 
 
-def address_key(address: str) -> bytes:
-    """Return the key of the object of an address."""
+def _ip_address_key(address: str) -> bytes:
+    """Return the storage key of an IPAddress object."""
     return IP_ADDRESSES.key("", address)
 
 
-def put_address(address: str, service: Object) -> Put:
-    """Return what writes the object of a Service's address."""
+def _put_ip_address(address: str, service: Service) -> Put:
+    """Return the write that creates the IPAddress object for a Service's cluster IP."""
     metadata = service["metadata"]
     parent = {"resource": "services", "namespace": metadata["namespace"], "name": metadata["name"]}
-    item = {
+    ip_address = {
         "metadata": {
             "name": address,
             "uid": str(uuid.uuid5(uuid.UUID(metadata["uid"]), address)),
             "creationTimestamp": metadata["creationTimestamp"],
-            "labels": _LABELS,
+            "labels": _IP_ADDRESS_LABELS,
         },
         "spec": {"parentRef": parent},
     }
-    return Put(address_key(address), encode(IP_ADDRESSES, item))
+    return Put(_ip_address_key(address), encode(IP_ADDRESSES, ip_address))
 
 
-async def used_addresses(store: Store) -> set[str]:
-    """Return all addresses that have an object."""
+async def _ip_addresses_in_use(store: Store) -> set[str]:
+    """Read the addresses of all IPAddress objects."""
     everything = KeyRange.prefix(IP_ADDRESSES.key_prefix.encode())
-    found = await store.range(RangeRequest(range=everything, keys_only=True))
-    return {IP_ADDRESSES.parse_key(row.key)[1] for row in found.kvs}
+    result = await store.range(RangeRequest(range=everything, keys_only=True))
+    return {IP_ADDRESSES.parse_key(row.key)[1] for row in result.kvs}

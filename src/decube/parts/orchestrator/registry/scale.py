@@ -1,4 +1,4 @@
-"""The scale of an object: how many replicas it wants and has, in one form for all kinds."""
+"""The `scale` subresource: converts a workload or custom resource to an `autoscaling/v1` Scale."""
 
 from __future__ import annotations
 
@@ -12,48 +12,48 @@ from decube.parts.orchestrator.registry.custom.json_path import find_values
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomType, ScalePaths
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
 
-_FACTS: Final = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
+_METADATA_FIELDS: Final = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
 def scale_of(item: Object, custom: CustomType | None = None) -> Object:
-    """Return the scale of an object."""
+    """Return the Scale of a workload, or of a custom resource with `custom`."""
     if custom is None or custom.scale is None:
-        wanted, scale = _parts(item)
+        replicas, status = _built_in_scale(item)
     else:
-        wanted, scale = parts_of_scale(item, custom.scale)
+        replicas, status = _custom_scale(item, custom.scale)
     metadata = item["metadata"]
     return {
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
-        "metadata": {name: metadata[name] for name in _FACTS if name in metadata},
-        "spec": {"replicas": wanted},
-        "status": scale,
+        "metadata": {name: metadata[name] for name in _METADATA_FIELDS if name in metadata},
+        "spec": {"replicas": replicas},
+        "status": status,
     }
 
 
-def _parts(item: Object) -> tuple[int, Object]:
-    """Return how many replicas an object wants, and the status of its scale."""
+def _built_in_scale(item: Object) -> tuple[int, Object]:
+    """Return `spec.replicas` and the Scale's `status` for a built-in workload."""
     spec, status = item["spec"], item.get("status", {})
-    scale: dict[str, Any] = {"replicas": status.get("replicas", 0)}
-    if text := _selector_text(spec.get("selector")):
-        scale["selector"] = text
-    return spec.get("replicas", 0), scale
+    scale_status: dict[str, Any] = {"replicas": status.get("replicas", 0)}
+    if selector := _selector_string(spec.get("selector")):
+        scale_status["selector"] = selector
+    return spec.get("replicas", 0), scale_status
 
 
-def with_replicas(item: Object, number: int, custom: CustomType | None) -> Object:
-    """Return an object that wants another number of replicas."""
+def with_replicas(item: Object, replicas: int, custom: CustomType | None) -> Object:
+    """Return a copy of an object with another desired replica count."""
     if custom is None or custom.scale is None:
-        return {**item, "spec": {**item["spec"], "replicas": number}}
-    return _with_custom_replicas(item, custom.scale, number)
+        return {**item, "spec": {**item["spec"], "replicas": replicas}}
+    return _with_custom_replicas(item, custom.scale, replicas)
 
 
-def _selector_text(selector: Any) -> str:  # noqa: ANN401 - that of any kind
+def _selector_string(selector: JsonValue) -> str:
     if not isinstance(selector, dict):
         return ""
     if "matchLabels" not in selector and "matchExpressions" not in selector:
-        selector = {"matchLabels": selector}  # that of a ReplicationController
+        selector = {"matchLabels": selector}  # a ReplicationController has a plain map
     labels = selector.get("matchLabels") or {}
     if not selector.get("matchExpressions"):
         return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
@@ -63,28 +63,25 @@ def _selector_text(selector: Any) -> str:  # noqa: ANN401 - that of any kind
         return ""
 
 
-# MERGED The replicas of custom objects, at the places that their definition names.
-
-
-def number_at(item: Object, path: str) -> int | None:
-    """Return the number at a path, None if there is none."""
+def _integer_at(item: Object, path: str) -> int | None:
+    """Return the integer at a JSON path, None if it is missing or has another type."""
     value = next(iter(find_values(item, path)), None)
     return value if type(value) is int else None
 
 
-def parts_of_scale(item: Object, scale: ScalePaths) -> tuple[int, Object]:
-    """Return how many replicas an object wants, and the status of its scale."""
-    status: dict[str, Any] = {"replicas": number_at(item, scale.status_replicas_path) or 0}
-    path = scale.label_selector_path
+def _custom_scale(item: Object, paths: ScalePaths) -> tuple[int, Object]:
+    """Return the desired replica count and the Scale's `status` for a custom resource."""
+    status: dict[str, Any] = {"replicas": _integer_at(item, paths.status_replicas_path) or 0}
+    path = paths.label_selector_path
     selector = next(iter(find_values(item, path)), "") if path else ""
     if selector and isinstance(selector, str):
         status["selector"] = selector
-    return number_at(item, scale.spec_replicas_path) or 0, status
+    return _integer_at(item, paths.spec_replicas_path) or 0, status
 
 
-def _with_custom_replicas(item: Object, scale: ScalePaths, number: int) -> Object:
-    """Return an object that wants this number of replicas."""
-    return _with_value(item, scale.spec_replicas_path.strip(".").split("."), number)
+def _with_custom_replicas(item: Object, paths: ScalePaths, replicas: int) -> Object:
+    """Return a copy of a custom resource with the value at `specReplicasPath` set."""
+    return _with_value(item, paths.spec_replicas_path.strip(".").split("."), replicas)
 
 
 def _with_value(item: Object, names: list[str], value: int) -> Object:

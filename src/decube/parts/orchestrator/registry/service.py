@@ -1,7 +1,7 @@
-"""Creates, reads, changes and deletes objects.
+"""The `Registry`: creates, reads, updates and deletes Kubernetes objects.
 
-Each write is one transaction that compares the revision of the object, so it changes exactly the
-version that it was computed from. An object in a namespace is created only while that exists.
+Each write is one transaction that compares the object's revision, so it replaces exactly the
+version from which it was computed.
 """
 
 from __future__ import annotations
@@ -22,18 +22,20 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.admission.chain import Admission
-from decube.parts.orchestrator.registry.admission.plugins.node_restriction import check_node
+from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
+    admit_node_restriction,
+)
 from decube.parts.orchestrator.registry.batches import update_many
 from decube.parts.orchestrator.registry.binding import bind
 from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-from decube.parts.orchestrator.registry.cel_validation import RuleChecks
-from decube.parts.orchestrator.registry.creation import Creation
+from decube.parts.orchestrator.registry.cel_validation import CelValidator
+from decube.parts.orchestrator.registry.creation import ObjectCreator
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.deletion import Deletion, is_finished
+from decube.parts.orchestrator.registry.deletion import ObjectDeleter, is_finalized
 from decube.parts.orchestrator.registry.field_manager import is_unchanged, track_update
 from decube.parts.orchestrator.registry.full_store import (
     advances_deletion,
-    delete_contents,
+    delete_namespace_contents,
     require_removable,
 )
 from decube.parts.orchestrator.registry.options import (
@@ -41,13 +43,22 @@ from decube.parts.orchestrator.registry.options import (
     WriteOptions,
     encode_delete_options,
 )
-from decube.parts.orchestrator.registry.reservations import released, reserve
-from decube.parts.orchestrator.registry.storage.rows import decode, encode_change, limited, read_row
-from decube.parts.orchestrator.registry.storage.transactions import Expiry, ExtraOperations, swap
+from decube.parts.orchestrator.registry.reservations import release_operations, reserve
+from decube.parts.orchestrator.registry.storage.rows import (
+    decode,
+    encode_update,
+    limit_size,
+    read_row,
+)
+from decube.parts.orchestrator.registry.storage.transactions import (
+    EventLeases,
+    ExtraOperations,
+    compare_and_swap,
+)
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
 from decube.parts.orchestrator.registry.storage.versioned_store import (
     as_written,
-    has_old_rows,
+    needs_migration,
     store_for,
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
@@ -65,6 +76,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
+    from decube.parts.orchestrator.model.api import Binding
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
     from decube.parts.orchestrator.registry.batches import BatchUpdate
@@ -74,7 +86,7 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue, Operation, Revision
 
 _ATTEMPTS_MAX: Final = 8
-_PERMANENT: Final = {
+_UNDELETABLE: Final = {
     **{
         ("namespaces", name): "this namespace may not be deleted"
         for name in ("default", "kube-public", "kube-system")
@@ -87,11 +99,14 @@ _PERMANENT: Final = {
         for name in SYSTEM_PRIORITIES
     },
 }
-_SERVER: Final = WriteOptions()
+_INTERNAL: Final = WriteOptions()
 
 
 class Registry:
-    """The objects of the Kubernetes API."""
+    """Reads and writes objects of all kinds, like kube-apiserver's `genericregistry.Store`.
+
+    Without `listers`, admission sees no other objects: no quotas, webhooks or policies.
+    """
 
     def __init__(
         self,
@@ -103,41 +118,42 @@ class Registry:
     ) -> None:
         self._store = store
         self._leases = leases
-        self._known = listers
+        self._listers = listers
+        self._converter = None if listers is None else listers.converter
         self._clock = clock
-        self._expiry = Expiry(store, clock)
-        process = CelEvaluator()
-        self._rule_checks = RuleChecks(process)
-        self._reviews = Admission(listers, process)
-        self._deletion = Deletion(store, clock, listers)
-        self._creation = Creation(
+        self._event_leases = EventLeases(store, clock)
+        cel = CelEvaluator()
+        self._cel_validator = CelValidator(cel)
+        self._admission = Admission(listers, cel)
+        self._deleter = ObjectDeleter(store, clock, self._converter)
+        self._creator = ObjectCreator(
             store,
             clock,
             ids,
-            known=listers,
-            reviews=self._reviews,
-            rule_checks=self._rule_checks,
-            expiry=self._expiry,
+            listers=listers,
+            admission=self._admission,
+            cel_validator=self._cel_validator,
+            event_leases=self._event_leases,
         )
 
     @property
     def timestamp(self) -> str:
-        """The time as it is in objects."""
+        """The current time in RFC 3339, as objects store it."""
         return rfc3339(self._clock.now())
 
     def last_renewal_s(self, node: str) -> float:
-        """Return when a node last renewed its lease here, on the monotonic clock; 0 for never."""
+        """Return the monotonic time of a node's last in-memory Lease renewal, 0 if it has none."""
         return 0.0 if self._leases is None else self._leases.last_renewal_s(node)
 
     async def revision(self) -> Revision:
-        """Return the store's revision, which has all acknowledged writes."""
-        found = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
-        return found.revision
+        """Return the store's current revision, which includes all acknowledged writes."""
+        result = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
+        return result.revision
 
     async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT:
-        """Read an object. Raises `Refused`."""
+        """Read an object from the store, not from a cache. Raises `StatusError`."""
         row = await read_row(
-            store_for(self._store, kind, self._known and self._known.converter),
+            store_for(self._store, kind, self._converter),
             kind,
             namespace,
             name,
@@ -147,105 +163,106 @@ class Registry:
     async def create(
         self, kind: ResourceKind[ObjectT], sent: ObjectT | Object, options: WriteOptions
     ) -> ObjectT:
-        """Store a new object, whose namespace is set. Raises `Refused`."""
-        return cast("ObjectT", await self._creation.create(kind, cast("Object", sent), options))
+        """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
+        return cast("ObjectT", await self._creator.create(kind, cast("Object", sent), options))
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
-        """Return whether `create_copies` can be used; see `Creation.can_copy`."""
-        return await self._creation.can_copy(kind, namespace)
+        """Return whether `create_copies` is safe: no quota, webhook or policy applies."""
+        return await self._creator.can_copy(kind, namespace)
 
     async def create_copies(
         self,
         kind: ResourceKind[ObjectT],
         sent: ObjectT | Object,
         options: WriteOptions,
-        number: int,
+        count: int,
     ) -> tuple[int, list[str]]:
-        """Store objects that differ only in their names; see `Creation.create_copies`."""
-        return await self._creation.create_copies(kind, cast("Object", sent), options, number)
+        """Create objects that differ only in name and uid; see `ObjectCreator.create_copies`."""
+        return await self._creator.create_copies(kind, cast("Object", sent), options, count)
 
     async def update(
         self,
         kind: ResourceKind[ObjectT],
-        place: tuple[str, str],
+        key: ObjectKey,
         change: Callable[[ObjectT], ObjectT | Object],
         options: WriteOptions,
     ) -> ObjectT:
-        """Store what `change` makes of the object at a namespace and name. Raises `Refused`.
+        """Replace an object with the result of `change`, like `GuaranteedUpdate`.
 
-        If others write the object at the same time, `change` is called again with their version.
-        The resource version that it returns must be the current one, or missing.
+        After a concurrent write, `change` is called again with the new version. The
+        `resourceVersion` in its result must be the current one, or missing. Raises `StatusError`.
         """
-        return cast("ObjectT", await self._update(kind, place, change, options))
+        return cast("ObjectT", await self._update(kind, key, change, options))
 
     async def _update(
         self,
         kind: ResourceKind,
-        place: ObjectKey,
+        key: ObjectKey,
         change: Callable[[Any], Any],
         options: WriteOptions,
     ) -> Object:
-        store = store_for(self._store, kind, self._known and self._known.converter)
-        row = await read_row(store, kind, *place)
+        store = store_for(self._store, kind, self._converter)
+        row = await read_row(store, kind, *key)
         for attempt in range(_ATTEMPTS_MAX):
-            before, after, weight = await _changed(kind, row, change, options)
-            wanted = after["metadata"].pop("resourceVersion", "")
-            if wanted not in ("", "0", str(row.mod_revision)):
-                raise conflict(kind, place[1])
-            if self._leases is not None and self._leases.renew(row, after, before, options):
-                return {**before, "spec": after["spec"]}
-            request = AdmissionAttributes(
-                kind=kind, operation="UPDATE", item=after, old=before, client=options
+            old, new, weight = await _apply_change(kind, row, change, options)
+            expected_version = new["metadata"].pop("resourceVersion", "")
+            if expected_version not in ("", "0", str(row.mod_revision)):
+                raise conflict(kind, key[1])
+            if self._leases is not None and self._leases.renew(row, new, old, options):
+                return {**old, "spec": new["spec"]}
+            attributes = AdmissionAttributes(
+                kind=kind, operation="UPDATE", new=new, old=old, options=options
             )
             now = self.timestamp
-            after = await self._prepare(request, now, weight)
-            await self._reviews.check(request)
-            if is_unchanged(after, before) and not has_old_rows(store):
-                return before
-            is_sure = attempt > 0 or options.is_dry_run
-            after, besides = await reserve(self._store, kind, after, before, is_sure=is_sure)
-            value = limited(encode_change(kind, after, row, now))
+            new = await self._prepare_update(attributes, now, weight)
+            await self._admission.validate(attributes)
+            if is_unchanged(new, old) and not needs_migration(store):
+                return old
+            read_all = attempt > 0 or options.is_dry_run
+            new, extra = await reserve(self._store, kind, new, old, read_all=read_all)
+            value = limit_size(encode_update(kind, new, row, now))
             if options.is_dry_run:
-                async with self._creation.charging.charge(kind, after, before):
+                async with self._creator.quotas.charge(kind, new, old):
                     pass
-                after["metadata"]["resourceVersion"] = str(row.mod_revision)
-                return after
-            lease = await self._expiry.lease_for(kind) or row.lease
+                new["metadata"]["resourceVersion"] = str(row.mod_revision)
+                return new
+            lease = await self._event_leases.lease_for(kind) or row.lease
             write: Operation = Put(row.key, value, lease)
-            if is_finished(after):
-                write, besides = Delete(KeyRange(row.key)), released(kind, before)
-            request.item = after
-            found = await self._write(store, row, write, besides, request)
-            if isinstance(found, int):
-                after["metadata"]["resourceVersion"] = str(found)
-                return after if is_finished(after) else await as_written(store, after)
-            if found is None:
-                raise not_found(kind, place[1])
-            row = require_readable(kind, found)
-        raise conflict(kind, place[1])
+            if is_finalized(new):
+                write, extra = Delete(KeyRange(row.key)), release_operations(kind, old)
+            attributes.new = new
+            outcome = await self._write(store, row, write, extra, attributes)
+            if isinstance(outcome, int):
+                new["metadata"]["resourceVersion"] = str(outcome)
+                return new if is_finalized(new) else await as_written(store, new)
+            if outcome is None:
+                raise not_found(kind, key[1])
+            row = require_readable(kind, outcome)
+        raise conflict(kind, key[1])
 
     async def _write(
         self,
         store: Store,
         row: KeyValue,
         write: Operation,
-        besides: ExtraOperations,
-        request: AdmissionAttributes,
+        extra: ExtraOperations,
+        attributes: AdmissionAttributes,
     ) -> int | KeyValue | None:
-        """Write a changed object like `swap`, and charge quotas for it. Raises `Refused`."""
-        kind = request.kind
+        """Commit an update with its quota usage; see `compare_and_swap`. Raises `StatusError`."""
+        kind = attributes.kind
         growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
-        frees_space = isinstance(write, Delete) or advances_deletion(request, growth_bytes)
-        async with self._creation.charging.charge(kind, request.item or {}, request.old) as charge:
-            both = ExtraOperations(
-                besides.compares + charge.compares, besides.writes + charge.writes
+        frees_space = isinstance(write, Delete) or advances_deletion(attributes, growth_bytes)
+        async with self._creator.quotas.charge(
+            kind, attributes.new or {}, attributes.old
+        ) as charge:
+            outcome = await compare_and_swap(
+                store, row, write, extra.plus(charge), frees_space=frees_space
             )
-            found = await swap(store, row, write, both, frees_space=frees_space)
-            if self._known is not None and isinstance(found, int):
-                self._known.note(kind, found)
+            if self._listers is not None and isinstance(outcome, int):
+                self._listers.record_write(kind, outcome)
                 if charge.compares:
-                    self._known.note(RESOURCE_QUOTAS, found)
-        return found
+                    self._listers.record_write(RESOURCE_QUOTAS, outcome)
+        return outcome
 
     async def delete(
         self,
@@ -253,34 +270,33 @@ class Registry:
         namespace: str,
         name: str,
         options: DeleteOptions,
-        client: WriteOptions | None = _SERVER,
+        client: WriteOptions | None = _INTERNAL,
     ) -> tuple[ObjectT, bool]:
-        """Delete an object, or mark it while something has to happen first. Raises `Refused`.
+        """Remove an object or set its `deletionTimestamp`. Return its last state and if it is gone.
 
-        Returns the last state, and whether the object is gone. Without a `client` the deletion was
-        reviewed before.
+        `client` None skips admission, which the caller has run. Raises `StatusError`.
         """
 
-        async def review(item: Object, *, is_readable: bool = True) -> None:
+        async def admit(item: Object, *, is_readable: bool = True) -> None:
             if client is None:
                 return
-            reason = _PERMANENT.get((kind.group_resource, name))
+            reason = _UNDELETABLE.get((kind.group_resource, name))
             if reason and client.user is not None and is_readable:
                 raise forbidden(kind, name, reason)
-            request = AdmissionAttributes(
+            attributes = AdmissionAttributes(
                 kind=kind,
                 operation="DELETE",
-                item=None,
+                new=None,
                 old=item,
-                client=msgspec.structs.replace(client, is_dry_run=bool(options.dry_run)),
-                details=encode_delete_options(options),
+                options=msgspec.structs.replace(client, is_dry_run=bool(options.dry_run)),
+                delete_options=encode_delete_options(options),
             )
             if not is_readable:
                 # Webhooks and policies need the object, and would make the row undeletable.
-                check_node(request)
+                admit_node_restriction(attributes)
                 return
-            await self._reviews.change(request)
-            await self._reviews.check(request)
+            await self._admission.mutate(attributes)
+            await self._admission.validate(attributes)
 
         async def prepare_removal(item: Object) -> None:
             require_removable(kind, item)
@@ -289,43 +305,43 @@ class Registry:
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client is not None and (client.user is not None or client.is_cleanup)
-        deleted, is_gone = await self._deletion.delete(
-            kind, (namespace, name), options, review, prepare_removal if can_skip_grace else None
+        deleted, is_gone = await self._deleter.delete(
+            kind, (namespace, name), options, admit, prepare_removal if can_skip_grace else None
         )
         return cast("ObjectT", deleted), is_gone
 
     async def _empty_namespace(self, namespace: str) -> None:
-        """Do the work of the namespace controller, which a full etcd cannot start."""
+        """Delete a namespace's contents directly: a full etcd cannot mark it as terminating."""
 
         def delete(kind: ResourceKind, name: str) -> Awaitable[object]:
             options = DeleteOptions(propagation_policy="Background")
             return self.delete(kind, namespace, name, options, WriteOptions(is_cleanup=True))
 
-        kinds = built_in_kinds() if self._known is None else self._known.kinds()
-        await delete_contents(self._store, kinds, namespace, delete)
+        kinds = built_in_kinds() if self._listers is None else self._listers.kinds()
+        await delete_namespace_contents(self._store, kinds, namespace, delete)
 
     async def admit_subresource(
-        self, kind: ResourceKind, sent: Object, client: WriteOptions
+        self, kind: ResourceKind, sent: Object, options: WriteOptions
     ) -> None:
-        """Review an eviction or a binding, which changes an object. Raises `Refused`."""
-        await self._reviews.check(
-            AdmissionAttributes(kind=kind, operation="CREATE", item=sent, old=None, client=client)
+        """Run validating admission for an Eviction or a Binding. Raises `StatusError`."""
+        await self._admission.validate(
+            AdmissionAttributes(kind=kind, operation="CREATE", new=sent, old=None, options=options)
         )
 
     async def admit_connect(
-        self, kind: ResourceKind, place: tuple[str, str], sent: Object, client: WriteOptions
+        self, kind: ResourceKind, key: ObjectKey, sent: Object, options: WriteOptions
     ) -> None:
-        """Review the options of `exec`, `attach`, port-forward or a proxy. Raises `Refused`."""
-        request = AdmissionAttributes(
+        """Run admission for `exec`, `attach`, `portforward` or `proxy`. Raises `StatusError`."""
+        attributes = AdmissionAttributes(
             kind=kind,
             operation="CONNECT",
-            item=sent,
+            new=sent,
             old=None,
-            client=client,
-            connected={"namespace": place[0], "name": place[1]},
+            options=options,
+            connect_metadata={"namespace": key[0], "name": key[1]},
         )
-        await self._reviews.change(request)
-        await self._reviews.check(request)
+        await self._admission.mutate(attributes)
+        await self._admission.validate(attributes)
 
     async def update_many(
         self,
@@ -334,35 +350,37 @@ class Registry:
         *,
         atomic: bool = False,
     ) -> list[int]:
-        """Change many objects at once; see `batches.change_many`. Raises `Refused`."""
+        """Update objects in batches, without admission; see `batches.update_many`."""
         return await update_many(self._store, kind, updates, atomic=atomic)
 
     async def create_many(self, kind: ResourceKind[ObjectT], items: Sequence[ObjectT]) -> int:
-        """Create objects that this server made; see `batches.create_many`."""
-        return await self._creation.create_many(kind, cast("Sequence[Object]", items))
+        """Create complete objects in batches, without admission; see `batches.create_many`."""
+        return await self._creator.create_many(kind, cast("Sequence[Object]", items))
 
-    async def bind(self, place: tuple[str, str], binding: Object, options: WriteOptions) -> None:
-        """Assign a pod to a node. Raises `Refused`."""
-        await bind(self._store, place, binding, self.timestamp, is_dry_run=options.is_dry_run)
+    async def bind(self, key: ObjectKey, binding: Binding, options: WriteOptions) -> None:
+        """Bind a pod to the node that a Binding names. Raises `StatusError`."""
+        await bind(self._store, key, binding, self.timestamp, is_dry_run=options.is_dry_run)
 
-    async def _prepare(self, request: AdmissionAttributes, now: str, weight: int) -> Object:
-        """Return the object of an update as its rules want it. Raises `Refused`."""
-        before = request.old or {}
-        await offload(weight, _default_update, request, now)
-        sent = request.item
-        after = request.item = await self._reviews.change(request)
-        await offload(weight, _validate_update, request, is_mutated=after is not sent)
-        if not is_unchanged(after, before):
-            await self._rule_checks.check(request.kind, after, before)
-        return after
+    async def _prepare_update(
+        self, attributes: AdmissionAttributes, now: str, weight: int
+    ) -> Object:
+        """Default, mutate and validate an update. Raises `StatusError`."""
+        old = attributes.old or {}
+        await offload(weight, _default_update, attributes, now)
+        sent = attributes.new
+        new = attributes.new = await self._admission.mutate(attributes)
+        await offload(weight, _validate_update, attributes, is_mutated=new is not sent)
+        if not is_unchanged(new, old):
+            await self._cel_validator.validate(attributes.kind, new, old)
+        return new
 
 
-async def _changed(
+async def _apply_change(
     kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
 ) -> tuple[Object, Object, int]:
-    """Return a stored object, what a change makes of it, and their weight. Raises `Refused`."""
+    """Return the stored object, the decoded result of `change`, and their offload weight."""
     weight = await weight_of(kind, row.value)
-    before = await offload(weight, decode, kind, row.value, row.mod_revision)
+    old = await offload(weight, decode, kind, row.value, row.mod_revision)
     live = await offload(weight, decode, kind, row.value, row.mod_revision)
     if options.patch_weight is None:
         sent = change(live)
@@ -371,49 +389,47 @@ async def _changed(
     if not isinstance(sent, dict):
         raise bad_request("the result of the patch is not an object")
     weight = max(weight, await weight_of(kind, sent))
-    return before, await offload(weight, decode_request_object, kind, sent, options, before), weight
+    return old, await offload(weight, decode_request_object, kind, sent, options, old), weight
 
 
-def _default_update(request: AdmissionAttributes, now: str) -> None:
-    """Make the object of an update what admission sees."""
-    after, before, rules = request.item or {}, request.old or {}, strategy_of(request.kind)
-    preserve_system_fields(after["metadata"], before["metadata"])
-    rules.set_defaults(after)
-    if request.client.subresource == "status":
-        rules.prepare_for_status_update(after, before)
-    track_update(request.kind, after, before, request.client, now)
+def _default_update(attributes: AdmissionAttributes, now: str) -> None:
+    """Default the updated object and track its managed fields, before mutating admission."""
+    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    preserve_system_fields(new["metadata"], old["metadata"])
+    strategy.set_defaults(new)
+    if attributes.options.subresource == "status":
+        strategy.prepare_for_status_update(new, old)
+    track_update(attributes.kind, new, old, attributes.options, now)
 
 
-def _validate_update(request: AdmissionAttributes, *, is_mutated: bool) -> None:
-    """Complete the object of an update after admission, and validate it. Raises `Refused`."""
-    after, before, rules = request.item or {}, request.old or {}, strategy_of(request.kind)
-    subresource = request.client.subresource
+def _validate_update(attributes: AdmissionAttributes, *, is_mutated: bool) -> None:
+    """Prepare an update after mutating admission, and validate it. Raises `StatusError`."""
+    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    subresource = attributes.options.subresource
     if subresource != "status":
         if subresource:
-            rules.prepare_for_subresource_update(after, before, subresource)
+            strategy.prepare_for_subresource_update(new, old, subresource)
         else:
-            rules.prepare_for_update(after, before)
-        if rules.has_generation and _is_changed(
-            after, before, with_status=rules.status_bumps_generation
+            strategy.prepare_for_update(new, old)
+        if strategy.has_generation and _bumps_generation(
+            new, old, with_status=strategy.status_bumps_generation
         ):
-            after["metadata"]["generation"] = before["metadata"].get("generation", 0) + 1
+            new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     elif is_mutated:
-        rules.prepare_for_status_update(after, before)
-    causes = FieldErrors()
-    validate_object_meta_update(after["metadata"], before["metadata"], causes)
+        strategy.prepare_for_status_update(new, old)
+    errors = FieldErrors()
+    validate_object_meta_update(new["metadata"], old["metadata"], errors)
     if subresource == "status":
-        rules.validate_status_update(after, before, causes)
+        strategy.validate_status_update(new, old, errors)
     elif subresource:
-        rules.validate_subresource_update(after, before, subresource, causes)
+        strategy.validate_subresource_update(new, old, subresource, errors)
     else:
-        rules.validate_update(after, before, causes)
-    raise_if_invalid(request.kind, after, rules.validate_name, causes)
+        strategy.validate_update(new, old, errors)
+    raise_if_invalid(attributes.kind, new, strategy.validate_name, errors)
 
 
-def _is_changed(after: Object, before: Object, *, with_status: bool) -> bool:
+def _bumps_generation(new: Object, old: Object, *, with_status: bool) -> bool:
     ignored = ("metadata",) if with_status else ("metadata", "status")
     return any(
-        after.get(name) != before.get(name)
-        for name in after.keys() | before.keys()
-        if name not in ignored
+        new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored
     )

@@ -1,28 +1,29 @@
-"""Estimates the work of reading and validating an object, for `kit.offload`."""
+"""Estimates the CPU cost of decoding and validating an object, so that heavy work is offloaded."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from decube.kit.offload import LARGE, offload, weigh
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import AnyObject
 
-_DEFINITIONS: Final = "customresourcedefinitions"
+
 _encode = msgspec.json.Encoder().encode
 
 
-async def weight_of(kind: ResourceKind, item: Object | bytes) -> int:
-    """Return the weight of an object, or of its JSON."""
+async def weight_of(kind: ResourceKind, item: AnyObject | bytes) -> int:
+    """Return the `kit.offload` weight of an object or its JSON."""
     weight = weigh(item if isinstance(item, bytes) else _encode(item))
     if (custom := kind.custom) is None:
         # Even a small definition can have patterns that are slow to compile.
-        return weight + LARGE if kind.resource == _DEFINITIONS else weight
+        return weight + LARGE if kind is CUSTOM_RESOURCE_DEFINITIONS else weight
     schema = compiled_schema(custom)
     if not schema.is_prepared:
         await offload(LARGE + len(custom.schema_json) // 100, schema.prepare)

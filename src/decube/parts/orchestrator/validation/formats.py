@@ -7,7 +7,10 @@ Kubernetes, because programs and people search for them.
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 LABEL_MAX: Final = 63
 SUBDOMAIN_MAX: Final = 253
@@ -119,3 +122,16 @@ def path_segment(value: str) -> str:
         return f"may not be '{value}'"
     illegal = next((character for character in "/%" if character in value), "")
     return f"may not contain '{illegal}'" if illegal else ""
+
+
+def parses_with(parse: Callable[[str], object]) -> Callable[[str], bool]:
+    """Return a predicate that is true if `parse` accepts a string without a `ValueError`."""
+
+    def check(text: str) -> bool:
+        try:
+            parse(text)
+        except ValueError:
+            return False
+        return True
+
+    return check

@@ -73,7 +73,7 @@ async def test_a_client_that_reads_late_gets_all_changes(store: Store, feed: Wat
         expected += [f"map-{number:02}" for number in range(start, start + TOGETHER)]
         while feed.revision <= revision:  # noqa: ASYNC110 - it has no event for others
             await asyncio.sleep(0.01)
-        assert subscription.waiting_bytes < 5 * 1024 * 1024
+        assert subscription.buffered_bytes < 5 * 1024 * 1024
     assert await names(subscription, COUNT) == expected
     await write(store, "a", range(COUNT, COUNT + 1))
     assert await names(subscription, 1) == [f"map-{COUNT}"]

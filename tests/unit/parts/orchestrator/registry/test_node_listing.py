@@ -11,7 +11,7 @@ from tests.support.stores import embedded
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.cache.node_listing import open_listing
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
-from decube.parts.orchestrator.registry.storage.listing import PIECE_BYTES, ListQuery
+from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListQuery
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import Put, Txn
@@ -79,7 +79,7 @@ async def test_large_pods_of_a_node_are_listed_in_pieces(store: Store) -> None:
     feed = WatchCache(store, POD)
     running = asyncio.create_task(feed.run())
     for number in range(5):
-        await write(store, "a", f"pod-{number}", "one", text="x" * PIECE_BYTES)
+        await write(store, "a", f"pod-{number}", "one", text="x" * CHUNK_BYTES)
     of_node = parse_predicate(POD, "", "spec.nodeName=one")
     listing = open_listing(store, feed, ListQuery(selection=of_node))
     found = []

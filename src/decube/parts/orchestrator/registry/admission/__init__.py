@@ -1,1 +1,1 @@
-"""What Kubernetes' standard admission plugins do between the rules of a kind and the write."""
+"""Admission control: the built-in plugins, and users' webhooks and CEL policies."""

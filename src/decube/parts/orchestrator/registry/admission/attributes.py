@@ -1,7 +1,8 @@
-"""What webhooks and policies see of a request, and how clients and this server appear in it."""
+"""The request as admission sees it, and its JSON form for webhooks and CEL policies."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
@@ -15,27 +16,26 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.webhooks.conversion import Converter
 
 Operation = Literal["CREATE", "UPDATE", "DELETE", "CONNECT"]
-SERVER: Final = User(
+_CONTROLLER_MANAGER: Final = User(
     name="system:kube-controller-manager", groups=(AUTHENTICATED,), method="certificate"
 )
-"""The user of what the controllers write."""
+"""The user as whom webhooks and policies see the writes of controllers."""
 
 
 class AdmissionAttributes(msgspec.Struct, kw_only=True):
-    """A change that is not stored yet.
+    """A request under admission, like `admission.Attributes`.
 
-    `item` is the new state, None for a deletion; `old` is the stored one, None for a new object.
-    `details` are the options of a deletion. The `item` of a connection has its options, and
-    `connected` the namespace and name of its object.
+    `new` is None for a DELETE and `old` for a CREATE. For a CONNECT, `new` holds the options, such
+    as `PodExecOptions`, and `connect_metadata` the namespace and name of the target.
     """
 
     kind: ResourceKind
     operation: Operation
-    item: Object | None
+    new: Object | None
     old: Object | None
-    client: WriteOptions
-    details: Object = {}
-    connected: Object | None = None
+    options: WriteOptions
+    delete_options: Object = {}
+    connect_metadata: Object | None = None
 
     @property
     def name(self) -> str:
@@ -44,68 +44,81 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
 
     @property
     def namespace(self) -> str:
-        """The namespace of the object. A namespace is in itself."""
+        """The namespace of the object; for a Namespace, its own name."""
         if self.kind.group_resource == "namespaces":
             return self.name
         return str(self._metadata.get("namespace", ""))
 
     @property
     def _metadata(self) -> Object:
-        found: Object = self.connected or (self.item or self.old or {"metadata": {}})["metadata"]
-        return found
+        metadata: Object = (
+            self.connect_metadata or (self.new or self.old or {"metadata": {}})["metadata"]
+        )
+        return metadata
 
-    def content(self, uid: str, kind: ResourceKind) -> Object:
-        """Return the request as webhooks get it, in a version of its kind."""
-        user, own = self.client.user or SERVER, self.kind
+    def to_request(self, uid: str, kind: ResourceKind) -> Object:
+        """Return the `request` of an AdmissionReview, for the version `kind`."""
+        user, request_kind = self.options.user or _CONTROLLER_MANAGER, self.kind
         extra = {name: list(values) for name, values in user.extra}
-        part = self.client.subresource
-        content: dict[str, Any] = {
+        subresource = self.options.subresource
+        request: dict[str, Any] = {
             "uid": uid,
-            "kind": self._type(kind),
-            "resource": {
-                "group": kind.group, "version": kind.version, "resource": kind.resource
-            },
-            "subResource": part,
-            "requestKind": self._type(own),
-            "requestResource": {
-                "group": own.group, "version": own.version, "resource": own.resource
-            },
-            "requestSubResource": part,
+            "kind": self._group_version_kind(kind),
+            "resource": _group_version_resource(kind),
+            "subResource": subresource,
+            "requestKind": self._group_version_kind(request_kind),
+            "requestResource": _group_version_resource(request_kind),
+            "requestSubResource": subresource,
             "name": self.name,
             "namespace": self.namespace,
             "operation": self.operation,
             "userInfo": {
-                "username": user.name, "uid": user.uid, "groups": list(user.groups), "extra": extra
+                "username": user.name,
+                "uid": user.uid,
+                "groups": list(user.groups),
+                "extra": extra,
             },
-            "object": self.item if kind is own else in_version(self.item, kind),
-            "oldObject": in_version(self.old, kind),
-            "dryRun": self.client.is_dry_run,
-            "options": None if self.connected else self._options(),
-        }  # fmt: skip
-        return {name: value for name, value in content.items() if value != ""}
+            "object": self.new if kind is request_kind else _with_api_version(self.new, kind),
+            "oldObject": _with_api_version(self.old, kind),
+            "dryRun": self.options.is_dry_run,
+            "options": None if self.connect_metadata else self._request_options(),
+        }
+        return {name: value for name, value in request.items() if value != ""}
 
-    def _type(self, kind: ResourceKind) -> dict[str, str]:
-        """Return the type of the object, which for an eviction, binding or scale is its own."""
-        part = kind.subresources.get(self.client.subresource)
-        if part is None:
+    def _group_version_kind(self, kind: ResourceKind) -> dict[str, str]:
+        """Return the `GroupVersionKind` of the body, such as `Scale` for that subresource."""
+        subresource = kind.subresources.get(self.options.subresource)
+        if subresource is None:
             return {"group": kind.group, "version": kind.version, "kind": kind.kind}
-        group, _, version = part.api_version.rpartition("/")
-        return {"group": group, "version": version, "kind": part.kind}
+        group, _, version = subresource.api_version.rpartition("/")
+        return {"group": group, "version": version, "kind": subresource.kind}
 
-    def _options(self) -> Object:
-        title = f"{self.operation.capitalize()}Options"
-        options: Object = {"kind": title, "apiVersion": "meta.k8s.io/v1", **self.details}
-        if self.client.manager:
-            options["fieldManager"] = self.client.manager
-        if self.client.is_dry_run:
+    def _request_options(self) -> Object:
+        options_kind = f"{self.operation.capitalize()}Options"
+        options: Object = {
+            "kind": options_kind,
+            "apiVersion": "meta.k8s.io/v1",
+            **self.delete_options,
+        }
+        if self.options.manager:
+            options["fieldManager"] = self.options.manager
+        if self.options.is_dry_run:
             options["dryRun"] = ["All"]
         return options
 
 
-def in_version(item: Object | None, kind: ResourceKind) -> Object | None:
-    """Return an object in a version of its kind. The versions differ only in their names.
+Defaulter = Callable[[AdmissionAttributes, Object], Object]
+"""Decodes and defaults an object that a webhook or policy has patched."""
 
-    The object of a subresource can be of another kind, which has one version.
+
+def _group_version_resource(kind: ResourceKind) -> dict[str, str]:
+    return {"group": kind.group, "version": kind.version, "resource": kind.resource}
+
+
+def _with_api_version(item: Object | None, kind: ResourceKind) -> Object | None:
+    """Return an object with the `apiVersion` of a kind, without converting any field.
+
+    The body of a subresource, such as a Scale, has only one version and is returned unchanged.
     """
     if item is None or (item.get("apiVersion"), item.get("kind")) == (kind.api_version, kind.kind):
         return item
@@ -114,33 +127,30 @@ def in_version(item: Object | None, kind: ResourceKind) -> Object | None:
     return {**item, "apiVersion": kind.api_version}
 
 
-# MERGED Requests in the version of their kind that a webhook or policy wants.
-
-
-async def request_in(
-    request: AdmissionAttributes, kind: ResourceKind, converter: Converter
+async def convert_attributes(
+    attributes: AdmissionAttributes, kind: ResourceKind, converter: Converter
 ) -> AdmissionAttributes:
-    """Return a request whose objects are converted, if their kind has a webhook for that.
+    """Return the attributes converted to the version that a webhook or policy matched.
 
-    Raises `Refused`.
+    Only custom resources with a conversion webhook change. Raises `StatusError`.
     """
-    if not _is_converted(kind, request.item or request.old):
-        return request
-    item, old = [
-        None if one is None else (await converter.convert(kind, [one], kind.api_version))[0]
-        for one in (request.item, request.old)
+    if not _needs_conversion(kind, attributes.new or attributes.old):
+        return attributes
+    new, old = [
+        None if source is None else (await converter.convert(kind, [source], kind.api_version))[0]
+        for source in (attributes.new, attributes.old)
     ]
-    return msgspec.structs.replace(request, item=item, old=old)
+    return msgspec.structs.replace(attributes, new=new, old=old)
 
 
-async def object_in(item: Object, kind: ResourceKind, converter: Converter) -> Object:
-    """Return a changed object in the version of a request again. Raises `Refused`."""
-    if _is_converted(kind, item):
+async def convert_object(item: Object, kind: ResourceKind, converter: Converter) -> Object:
+    """Convert a mutated object back to the version of the request. Raises `StatusError`."""
+    if _needs_conversion(kind, item):
         (item,) = await converter.convert(kind, [item], kind.api_version)
-    return in_version(item, kind) or item
+    return _with_api_version(item, kind) or item
 
 
-def _is_converted(kind: ResourceKind, item: Object | None) -> bool:
+def _needs_conversion(kind: ResourceKind, item: Object | None) -> bool:
     if kind.custom is None or kind.custom.conversion is None or item is None:
         return False
     return bool(item["kind"] == kind.kind and item["apiVersion"] != kind.api_version)

@@ -1,53 +1,65 @@
-"""Admission: all that completes, changes and checks a request before it is stored.
+"""The admission chain: mutates and validates a request before it is stored.
 
-The built-in plugins complete new objects. Then come the webhooks and policies of users, which can
-change the object, and at last those that check it. Without any of them a request costs nothing.
+`mutate` runs the built-in plugins, then MutatingAdmissionPolicies and mutating webhooks. `validate`
+runs the validating plugins, then ValidatingAdmissionPolicies and validating webhooks. Without
+webhooks and policies, dynamic admission costs nothing.
 
-What this server writes by itself is reviewed like that of Kubernetes' controllers. It is not for
-the kinds without which the cluster does not work: a webhook that is down could not come back. The
-configurations of webhooks and policies are never reviewed, so that they can always be deleted.
+The writes of controllers are admitted like any others, except for the kinds that a webhook needs to
+come back after an outage. Webhook and policy configurations are never sent to dynamic admission, so
+they can always be deleted.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
 
 from decube.parts.orchestrator.model.errors import bad_request
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import (
+    MUTATING_ADMISSION_POLICY_BINDINGS,
+    MUTATING_WEBHOOK_CONFIGURATIONS,
+    VALIDATING_ADMISSION_POLICY_BINDINGS,
+    VALIDATING_WEBHOOK_CONFIGURATIONS,
+)
 from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.admission.plugins.default_classes import (
-    choose_ingress_class,
-    choose_storage_class,
+    default_ingress_class,
+    default_storage_class,
 )
 from decube.parts.orchestrator.registry.admission.plugins.limit_ranger import (
-    check_claim_limits,
-    check_limits,
-    set_usual_resources,
+    default_container_resources,
+    validate_claim_limits,
+    validate_pod_limits,
 )
-from decube.parts.orchestrator.registry.admission.plugins.node_restriction import check_node
+from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
+    admit_node_restriction,
+)
 from decube.parts.orchestrator.registry.admission.plugins.pod_security import (
-    SECURED,
-    check_pod_security,
+    POD_SECURITY_KINDS,
+    validate_pod_security,
 )
 from decube.parts.orchestrator.registry.admission.plugins.priority import (
-    check_priority_class,
-    set_priority,
+    admit_priority,
+    validate_single_default,
 )
-from decube.parts.orchestrator.registry.admission.plugins.runtime_class import use_runtime
-from decube.parts.orchestrator.registry.admission.plugins.service_account import use_account
+from decube.parts.orchestrator.registry.admission.plugins.runtime_class import admit_runtime_class
+from decube.parts.orchestrator.registry.admission.plugins.service_account import (
+    admit_service_account,
+)
 from decube.parts.orchestrator.registry.admission.plugins.storage import (
-    check_growth,
     protect_claim,
     protect_volume,
+    validate_claim_resize,
 )
-from decube.parts.orchestrator.registry.admission.policies.mutating import MutatingPolicies
-from decube.parts.orchestrator.registry.admission.policies.validating import ValidatingPolicies
-from decube.parts.orchestrator.registry.admission.reinvocation import Again
-from decube.parts.orchestrator.registry.admission.webhooks.dispatcher import Webhooks
+from decube.parts.orchestrator.registry.admission.policies.mutating import MutatingPolicyDispatcher
+from decube.parts.orchestrator.registry.admission.policies.validating import (
+    ValidatingPolicyDispatcher,
+)
+from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
+from decube.parts.orchestrator.registry.admission.webhooks.dispatcher import WebhookDispatcher
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
@@ -60,17 +72,14 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
-_CONFIGURATIONS: Final = "admissionregistration.k8s.io"
-_CONFIGURING: Final = tuple(
-    kind_of(f"{_CONFIGURATIONS}/v1", name)
-    for name in (
-        "MutatingWebhookConfiguration",
-        "MutatingAdmissionPolicyBinding",
-        "ValidatingWebhookConfiguration",
-        "ValidatingAdmissionPolicyBinding",
-    )
+_ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
+_DYNAMIC_ADMISSION_KINDS: Final = (
+    MUTATING_WEBHOOK_CONFIGURATIONS,
+    MUTATING_ADMISSION_POLICY_BINDINGS,
+    VALIDATING_WEBHOOK_CONFIGURATIONS,
+    VALIDATING_ADMISSION_POLICY_BINDINGS,
 )
-_ESSENTIAL: Final = frozenset(
+_ESSENTIAL_KINDS: Final = frozenset(
     {
         "apiservices.apiregistration.k8s.io",
         "endpoints",
@@ -82,7 +91,7 @@ _ESSENTIAL: Final = frozenset(
         "priorityclasses.scheduling.k8s.io",
     }
 )
-_KEPT: Final = (
+_SYSTEM_METADATA: Final = (
     "namespace",
     "uid",
     "resourceVersion",
@@ -92,95 +101,117 @@ _KEPT: Final = (
     "deletionGracePeriodSeconds",
     "managedFields",
 )
-"""What nothing but this server decides."""
+"""The metadata fields that mutating webhooks and policies cannot change."""
 
 
-class Changes(Protocol):
-    """What can change the object of a request, and want to see it again."""
+class Mutator(Protocol):
+    """A dynamic admission plugin that mutates objects, like `admission.MutationInterface`."""
 
-    async def change(self, request: AdmissionAttributes, again: Again, *, is_first: bool) -> bool:
-        """Change the object. Return whether that was necessary. Raises `Refused`."""
+    async def mutate(
+        self,
+        attributes: AdmissionAttributes,
+        reinvocation: ReinvocationContext,
+        *,
+        is_first_pass: bool,
+    ) -> bool:
+        """Mutate `attributes.new`, and return whether it changed. Raises `StatusError`."""
         ...
 
 
 class Admission:
-    """Reviews requests with what the caches of this server have."""
+    """Runs all admission plugins in kube-apiserver's order."""
 
-    def __init__(self, known: Listers | None, process: CelEvaluator) -> None:
-        self._known = known
-        self._webhooks = None if known is None else Webhooks(known, process, _completed)
-        self._changes = None if known is None else MutatingPolicies(known, process, _completed)
-        self._policies = None if known is None else ValidatingPolicies(known, process)
+    def __init__(self, listers: Listers | None, cel: CelEvaluator) -> None:
+        self._listers = listers
+        self._webhooks = (
+            None if listers is None else WebhookDispatcher(listers, cel, _default_mutated)
+        )
+        self._mutating_policies = (
+            None if listers is None else MutatingPolicyDispatcher(listers, cel, _default_mutated)
+        )
+        self._validating_policies = (
+            None if listers is None else ValidatingPolicyDispatcher(listers, cel)
+        )
 
-    async def change(self, request: AdmissionAttributes) -> Object:
-        """Return the object as it is to be stored, before its checks. Raises `Refused`."""
-        item = request.item or {}
-        if request.operation == "CREATE":
-            await admit(request.kind, item, self._known)
-        if self._webhooks is None or self._changes is None or not await self._is_seen(request):
+    async def mutate(self, attributes: AdmissionAttributes) -> Object:
+        """Run mutating admission, with one reinvocation, and return the object.
+
+        Raises `StatusError` if a plugin denies the request.
+        """
+        item = attributes.new or {}
+        if attributes.operation == "CREATE":
+            await _run_create_plugins(attributes.kind, item, self._listers)
+        if (
+            self._webhooks is None
+            or self._mutating_policies is None
+            or not await self._needs_dynamic_admission(attributes)
+        ):
             return item
-        part = request_about_part(request)
-        plugins: list[tuple[Changes, Again]] = [
-            (self._changes, Again()),
-            (self._webhooks, Again()),
+        dynamic = _subresource_attributes(attributes)
+        plugins: list[tuple[Mutator, ReinvocationContext]] = [
+            (self._mutating_policies, ReinvocationContext()),
+            (self._webhooks, ReinvocationContext()),
         ]
-        if any([await one.change(part, again, is_first=True) for one, again in plugins]):
-            if request.item and request.operation == "CREATE":
-                await admit(request.kind, request.item, self._known)
-            for one, again in plugins:
-                await one.change(part, again, is_first=False)
-            use_part(request, part)
-        return request.item or {}
+        if any(
+            [
+                await mutator.mutate(dynamic, reinvocation, is_first_pass=True)
+                for mutator, reinvocation in plugins
+            ]
+        ):
+            if attributes.new and attributes.operation == "CREATE":
+                await _run_create_plugins(attributes.kind, attributes.new, self._listers)
+            for mutator, reinvocation in plugins:
+                await mutator.mutate(dynamic, reinvocation, is_first_pass=False)
+            _copy_back_scale(attributes, dynamic)
+        return attributes.new or {}
 
-    async def are_wanted(self, kind: ResourceKind) -> bool:
-        """Return whether a webhook or a policy may look at objects that this server writes."""
-        if self._known is None or kind.group_resource in _ESSENTIAL:
+    async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
+        """Return whether a webhook or policy may see the controllers' writes of a kind."""
+        if self._listers is None or kind.group_resource in _ESSENTIAL_KINDS:
             return False
-        return await self._known.has_any(_CONFIGURING)
+        return await self._listers.has_any(_DYNAMIC_ADMISSION_KINDS)
 
-    async def check(self, request: AdmissionAttributes) -> None:
-        """Check a request that is valid otherwise. Raises `Refused`."""
-        check_node(request)
-        if request.client.authorize_grant is not None and request.item is not None:
-            await request.client.authorize_grant(request.item, request.old)
-        await check_growth(request, self._known)
-        if request.kind.group_resource in SECURED and self._known is not None:
-            await check_pod_security(request, self._known)
-        if self._webhooks is None or self._policies is None or not await self._is_seen(request):
+    async def validate(self, attributes: AdmissionAttributes) -> None:
+        """Run validating admission on a valid object. Raises `StatusError` to deny the request."""
+        admit_node_restriction(attributes)
+        if attributes.options.authorize_grant is not None and attributes.new is not None:
+            await attributes.options.authorize_grant(attributes.new, attributes.old)
+        await validate_claim_resize(attributes, self._listers)
+        if attributes.kind.group_resource in POD_SECURITY_KINDS and self._listers is not None:
+            await validate_pod_security(attributes, self._listers)
+        if (
+            self._webhooks is None
+            or self._validating_policies is None
+            or not await self._needs_dynamic_admission(attributes)
+        ):
             return
-        part = request_about_part(request)
-        await self._policies.check(part)
-        await self._webhooks.check(part)
+        dynamic = _subresource_attributes(attributes)
+        await self._validating_policies.validate(dynamic)
+        await self._webhooks.validate(dynamic)
 
-    async def _is_seen(self, request: AdmissionAttributes) -> bool:
-        """Return whether a webhook or a policy may look at a request."""
-        if self._known is None or request.kind.group == _CONFIGURATIONS:
+    async def _needs_dynamic_admission(self, attributes: AdmissionAttributes) -> bool:
+        """Return whether a webhook or policy may match a request."""
+        if self._listers is None or attributes.kind.group == _ADMISSION_GROUP:
             return False
-        if request.client.user is None and request.kind.group_resource in _ESSENTIAL:
+        if attributes.options.user is None and attributes.kind.group_resource in _ESSENTIAL_KINDS:
             return False
-        return await self._known.has_any(_CONFIGURING)
+        return await self._listers.has_any(_DYNAMIC_ADMISSION_KINDS)
 
 
-def _completed(request: AdmissionAttributes, patched: Object) -> Object:
-    """Return an object that a webhook changed, with its defaults. Raises `Refused`."""
-    if patched.get("kind", request.kind.kind) != request.kind.kind:
-        return complete_part(patched)
-    item = decode_request_object(request.kind, patched, WriteOptions(validation="Ignore"))
-    before, metadata = (request.item or item)["metadata"], item["metadata"]
-    for name in (*_KEPT, *(("name",) if request.operation == "UPDATE" else ())):
-        if name in before:
-            metadata[name] = before[name]
+def _default_mutated(attributes: AdmissionAttributes, patched: Object) -> Object:
+    """Decode and default an object that a webhook or policy patched. Raises `StatusError`."""
+    if patched.get("kind", attributes.kind.kind) != attributes.kind.kind:
+        return _decode_subresource(patched)
+    item = decode_request_object(attributes.kind, patched, WriteOptions(validation="Ignore"))
+    original, metadata = (attributes.new or item)["metadata"], item["metadata"]
+    for name in (*_SYSTEM_METADATA, *(("name",) if attributes.operation == "UPDATE" else ())):
+        if name in original:
+            metadata[name] = original[name]
         else:
             metadata.pop(name, None)
-    strategy_of(request.kind).set_defaults(item)
+    strategy_of(attributes.kind).set_defaults(item)
     return item
 
-
-# MERGED The built-in admission plugins for new objects, in the order in which they run.
-# MERGED
-# MERGED A plugin is a function that completes an object, or raises `Refused`. Those that only check come
-# MERGED last. It gets the objects that the caches of this server have. Without them, an object is completed
-# MERGED as if there were no others.
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -189,48 +220,51 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
-    Plugin = Callable[[Object, Listers | None], Awaitable[None]]
+    Plugin = Callable[[Any, Listers | None], Awaitable[None]]
 
-PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
-    "pods": (set_usual_resources, use_account, set_priority, use_runtime, check_limits),
-    "persistentvolumeclaims": (check_claim_limits, choose_storage_class, protect_claim),
+_CREATE_PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
+    "pods": (
+        default_container_resources,
+        admit_service_account,
+        admit_priority,
+        admit_runtime_class,
+        validate_pod_limits,
+    ),
+    "persistentvolumeclaims": (validate_claim_limits, default_storage_class, protect_claim),
     "persistentvolumes": (protect_volume,),
-    "ingresses.networking.k8s.io": (choose_ingress_class,),
-    "priorityclasses.scheduling.k8s.io": (check_priority_class,),
+    "ingresses.networking.k8s.io": (default_ingress_class,),
+    "priorityclasses.scheduling.k8s.io": (validate_single_default,),
 }
-
-
-async def admit(kind: ResourceKind, item: Object, known: Listers | None) -> None:
-    """Complete a new object. Raises `Refused`."""
-    for plugin in PLUGINS.get(kind.group_resource, ()):
-        await plugin(item, known)
-
-
-# MERGED Reviews of subresources whose body is another object than the whole: the scale.
-
+"""The built-in plugins for new objects, in order. Without listers they see no other objects."""
 _SCALE: Final = "scale"
 
 
-def request_about_part(request: AdmissionAttributes) -> AdmissionAttributes:
-    """Return a request with the objects that its URL has."""
-    if request.client.subresource != _SCALE or request.item is None or request.old is None:
-        return request
-    custom = request.kind.custom
-    item, old = scale_of(request.item, custom), scale_of(request.old, custom)
-    return msgspec.structs.replace(request, item=item, old=old)
+async def _run_create_plugins(kind: ResourceKind, item: Object, listers: Listers | None) -> None:
+    """Run the built-in plugins on a new object. Raises `StatusError`."""
+    for plugin in _CREATE_PLUGINS.get(kind.group_resource, ()):
+        await plugin(item, listers)
 
 
-def use_part(request: AdmissionAttributes, part: AdmissionAttributes) -> None:
-    """Change the object of a request as the review changed its part."""
-    if part is request or request.item is None or part.item is None:
+def _subresource_attributes(attributes: AdmissionAttributes) -> AdmissionAttributes:
+    """Return the attributes as webhooks see them: with Scale objects for `scale`."""
+    if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
+        return attributes
+    custom = attributes.kind.custom
+    new, old = scale_of(attributes.new, custom), scale_of(attributes.old, custom)
+    return msgspec.structs.replace(attributes, new=new, old=old)
+
+
+def _copy_back_scale(attributes: AdmissionAttributes, mutated: AdmissionAttributes) -> None:
+    """Copy `spec.replicas` from a mutated Scale to the object of the request."""
+    if mutated is attributes or attributes.new is None or mutated.new is None:
         return
-    custom, number = request.kind.custom, part.item["spec"].get("replicas", 0)
-    if number != scale_of(request.item, custom)["spec"]["replicas"]:
-        request.item = with_replicas(request.item, number, custom)
+    custom, replicas = attributes.kind.custom, mutated.new["spec"].get("replicas", 0)
+    if replicas != scale_of(attributes.new, custom)["spec"]["replicas"]:
+        attributes.new = with_replicas(attributes.new, replicas, custom)
 
 
-def complete_part(patched: Object) -> Object:
-    """Return a changed part in its canonical form. Raises `Refused`."""
+def _decode_subresource(patched: Object) -> Object:
+    """Decode a patched subresource object, such as a Scale. Raises `StatusError`."""
     try:
         return normalize(patched, type_of(patched["apiVersion"], patched["kind"]), UnknownFields())
     except (WrongType, KeyError) as error:

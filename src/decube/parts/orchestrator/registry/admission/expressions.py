@@ -1,104 +1,109 @@
-"""Expressions in CEL about a request: `object.metadata.name != variables.reserved`."""
+"""Compiles and evaluates the CEL expressions of webhook configurations and admission policies."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.parts.orchestrator.registry.cel.object_literals import OBJECT, PATCHES, Wanted
-from decube.parts.orchestrator.registry.cel.protocol import Evaluation, Result
+from decube.parts.orchestrator.registry.cel.object_literals import OBJECT, PATCHES, ResultType
+from decube.parts.orchestrator.registry.cel.protocol import CelResult, EvaluationRequest
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from decube.parts.orchestrator.model.api import MatchCondition
     from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
-_FIELDS: Final = (
+_EXPRESSION_FIELDS: Final = (
     ("matchConditions", "expression"),
     ("variables", "expression"),
     ("validations", "expression"),
     ("validations", "messageExpression"),
     ("auditAnnotations", "valueExpression"),
 )
-_MUTATIONS: Final[Mapping[str, Wanted]] = {
+_MUTATION_TYPES: Final[Mapping[str, ResultType]] = {
     "applyConfiguration": OBJECT,
     "jsonPatch": PATCHES,
 }
-_SHOWN: Final = ("object", "oldObject", "options")
+_NOT_IN_REQUEST: Final = ("object", "oldObject", "options")
 
 
-def data_of(request: AdmissionAttributes, kind: ResourceKind) -> dict[str, Any]:
-    """Return the variables that expressions about a request have."""
-    content = request.content("", kind)
+def cel_variables(attributes: AdmissionAttributes, kind: ResourceKind) -> dict[str, Any]:
+    """Return the CEL variables for a request: `object`, `oldObject`, `request` and others."""
+    request = attributes.to_request("", kind)
     return {
-        "object": content["object"],
-        "oldObject": content["oldObject"],
-        "request": {name: value for name, value in content.items() if name not in _SHOWN},
+        "object": request["object"],
+        "oldObject": request["oldObject"],
+        "request": {name: value for name, value in request.items() if name not in _NOT_IN_REQUEST},
         "params": None,
         "namespaceObject": None,
         "variables": {},
     }
 
 
-async def excluded_by(
-    process: CelEvaluator, conditions: Sequence[Object], data: dict[str, Any]
+async def evaluate_match_conditions(
+    cel: CelEvaluator, conditions: Sequence[MatchCondition], variables: dict[str, Any]
 ) -> tuple[bool, str]:
-    """Return whether a match condition is false, and the errors if none is."""
+    """Return whether one of the `matchConditions` is false and, if none is, their errors."""
     if not conditions:
         return False, ""
-    expressions = tuple(one["expression"] for one in conditions)
-    found = await process.evaluate(Evaluation(expressions, data))
-    if any(result.value is False for result in found):
+    expressions = tuple(condition["expression"] for condition in conditions)
+    results = await cel.evaluate(EvaluationRequest(expressions, variables))
+    if any(result.value is False for result in results):
         return True, ""
-    return False, ", ".join(error for one in found if (error := _error_of(one)))
+    return False, ", ".join(error for result in results if (error := _error_of(result)))
 
 
-def _error_of(result: Result) -> str:
+def _error_of(result: CelResult) -> str:
     if result.error or result.value is True:
         return result.error
     return "the value of a match condition is true or false"
 
 
-class Expression(NamedTuple):
-    """An expression with its field, and the type that it must have if it changes objects."""
+class FieldExpression(NamedTuple):
+    """A CEL expression with its field path and, for a mutation, its required result type."""
 
     field: str
     text: str
-    wanted: Wanted = ""
+    result_type: ResultType = ""
 
 
-async def check_expressions(
-    process: CelEvaluator, expressions: Sequence[Expression], causes: FieldErrors
+async def validate_expressions(
+    cel: CelEvaluator, expressions: Sequence[FieldExpression], errors: FieldErrors
 ) -> None:
-    """Add the causes why expressions cannot be compiled."""
-    for wanted in dict.fromkeys(one.wanted for one in expressions):
-        group = [one for one in expressions if one.wanted == wanted]
-        texts = tuple(one.text for one in group)
-        found = await process.evaluate(Evaluation(texts, is_new=True, wanted=wanted))
-        for one, result in zip(group, found, strict=True):
+    """Add a field error for each expression that does not compile."""
+    for result_type in dict.fromkeys(expression.result_type for expression in expressions):
+        group = [expression for expression in expressions if expression.result_type == result_type]
+        texts = tuple(expression.text for expression in group)
+        results = await cel.evaluate(
+            EvaluationRequest(texts, compile_only=True, result_type=result_type)
+        )
+        for expression, result in zip(group, results, strict=True):
             if result.error:
-                causes.invalid(one.field, one.text, result.error)
+                errors.invalid(expression.field, expression.text, result.error)
 
 
-def expressions_in(item: Object) -> list[Expression]:
-    """Return the expressions of a configuration or policy."""
+def expressions_in(item: Object) -> list[FieldExpression]:
+    """Return all CEL expressions in a webhook configuration or admission policy."""
     spec = item.get("spec") or {}
-    places = [
-        (f"webhooks[{number}].matchConditions", hook.get("matchConditions"), "expression")
-        for number, hook in enumerate(item.get("webhooks") or ())
-    ] + [(f"spec.{name}", spec.get(name), field) for name, field in _FIELDS]
-    checks = [
-        Expression(f"{at}[{number}].{field}", one[field])
-        for at, found, field in places
-        for number, one in enumerate(found or ())
-        if one.get(field)
+    sections = [
+        (f"webhooks[{index}].matchConditions", webhook.get("matchConditions"), "expression")
+        for index, webhook in enumerate(item.get("webhooks") or ())
+    ] + [(f"spec.{name}", spec.get(name), field) for name, field in _EXPRESSION_FIELDS]
+    expressions = [
+        FieldExpression(f"{path}[{index}].{field}", entry[field])
+        for path, entries, field in sections
+        for index, entry in enumerate(entries or ())
+        if entry.get(field)
     ]
-    return checks + [
-        Expression(f"spec.mutations[{number}].{name}.expression", one[name]["expression"], wanted)
-        for number, one in enumerate(spec.get("mutations") or ())
-        for name, wanted in _MUTATIONS.items()
-        if one.get(name)
+    return expressions + [
+        FieldExpression(
+            f"spec.mutations[{index}].{name}.expression", mutation[name]["expression"], result_type
+        )
+        for index, mutation in enumerate(spec.get("mutations") or ())
+        for name, result_type in _MUTATION_TYPES.items()
+        if mutation.get(name)
     ]

@@ -1,97 +1,122 @@
-"""Which requests a webhook or a policy is for: its rules and selectors."""
+"""Matches requests against the `rules` and selectors of webhooks and admission policies."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.errors import not_found
 from decube.parts.orchestrator.model.kinds import NAMESPACES
+from decube.parts.orchestrator.model.metadata import AnyObject, labels_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 
-class Match:
-    """The requests that rules and selectors choose.
+class RequestMatcher:
+    """Decides whether a webhook, policy or binding applies to a request.
 
-    `source` has the selectors and `matchPolicy`, and what is excluded.
+    `source` provides `namespaceSelector`, `objectSelector`, `matchPolicy` and
+    `excludeResourceRules`.
     """
 
-    def __init__(self, rules: Sequence[Object], source: Object) -> None:
+    def __init__(self, rules: Sequence[Mapping[str, Any]], source: Mapping[str, Any]) -> None:
         self._rules = rules
         self._excluded = source.get("excludeResourceRules") or ()
         self._is_exact = source.get("matchPolicy") == "Exact"
-        self._namespaces = read_selector(source.get("namespaceSelector") or {})
-        self._objects = read_selector(source.get("objectSelector") or {})
+        self._namespace_selector = read_selector(source.get("namespaceSelector") or {})
+        self._object_selector = read_selector(source.get("objectSelector") or {})
 
-    async def kind_for(self, request: AdmissionAttributes, known: Listers) -> ResourceKind | None:
-        """Return the kind in the version that the rules have, None for other requests.
+    async def matched_kind(
+        self, attributes: AdmissionAttributes, listers: Listers
+    ) -> ResourceKind | None:
+        """Return the version of the kind that the rules match, or None if they do not match.
 
-        Raises `Refused` if the namespace does not exist.
+        Raises `StatusError` if the request's namespace does not exist.
         """
-        kinds = [request.kind, *(() if self._is_exact else known.versions(request.kind))]
-        if any(_chooses(rule, request, kind) for rule in self._excluded for kind in kinds):
+        kinds = [
+            attributes.kind,
+            *(() if self._is_exact else listers.other_versions(attributes.kind)),
+        ]
+        if any(_matches_rule(rule, attributes, kind) for rule in self._excluded for kind in kinds):
             return None
-        found = next(
-            (kind for kind in kinds[:1] for rule in self._rules if _chooses(rule, request, kind)),
+        matched = next(
+            (
+                kind
+                for kind in kinds[:1]
+                for rule in self._rules
+                if _matches_rule(rule, attributes, kind)
+            ),
             None,
         ) or next(
-            (kind for rule in self._rules for kind in kinds[1:] if _chooses(rule, request, kind)),
+            (
+                kind
+                for rule in self._rules
+                for kind in kinds[1:]
+                if _matches_rule(rule, attributes, kind)
+            ),
             None,
         )
-        if found is None or not self._has_labels(request):
+        if matched is None or not self._matches_object_selector(attributes):
             return None
-        return found if await self._is_in_namespace(request, known) else None
+        return matched if await self._matches_namespace_selector(attributes, listers) else None
 
-    def _has_labels(self, request: AdmissionAttributes) -> bool:
-        """Return whether the new or the old object is selected."""
-        return not self._objects.requirements or any(
-            self._objects.matches(item["metadata"].get("labels") or {})
-            for item in (request.item, request.old)
+    def _matches_object_selector(self, attributes: AdmissionAttributes) -> bool:
+        """Return whether `objectSelector` matches the new or the old object."""
+        return not self._object_selector.requirements or any(
+            self._object_selector.matches(item["metadata"].get("labels") or {})
+            for item in (attributes.new, attributes.old)
             if item is not None and "metadata" in item
         )
 
-    async def _is_in_namespace(self, request: AdmissionAttributes, known: Listers) -> bool:
-        if not self._namespaces.requirements or not request.namespace:
+    async def _matches_namespace_selector(
+        self, attributes: AdmissionAttributes, listers: Listers
+    ) -> bool:
+        if not self._namespace_selector.requirements or not attributes.namespace:
             return True
-        namespace = await namespace_of(request, known)
-        return self._namespaces.matches(namespace["metadata"].get("labels") or {})
+        namespace = await namespace_object(attributes, listers)
+        return self._namespace_selector.matches(labels_of(namespace))
 
 
-async def namespace_of(request: AdmissionAttributes, known: Listers) -> Object:
-    """Return the namespace of a request, with what the request changes. Raises `Refused`."""
-    is_whole = request.kind.group_resource == "namespaces" and not request.client.subresource
-    found = request.item if is_whole else None
-    found = found or await known.get(NAMESPACES, "", request.namespace)
-    if found is None:
-        raise not_found(NAMESPACES, request.namespace)
-    return found
+async def namespace_object(attributes: AdmissionAttributes, listers: Listers) -> AnyObject:
+    """Return the request's Namespace, in its new state if it is written. Raises `StatusError`."""
+    writes_namespace = (
+        attributes.kind.group_resource == "namespaces" and not attributes.options.subresource
+    )
+    namespace: AnyObject | None = attributes.new if writes_namespace else None
+    namespace = namespace or await listers.get(NAMESPACES, "", attributes.namespace)
+    if namespace is None:
+        raise not_found(NAMESPACES, attributes.namespace)
+    return namespace
 
 
-def _chooses(rule: Object, request: AdmissionAttributes, kind: ResourceKind) -> bool:
-    """Return whether a rule is for a request, if it came in this version of its kind."""
+def _matches_rule(
+    rule: Mapping[str, Any], attributes: AdmissionAttributes, kind: ResourceKind
+) -> bool:
+    """Return whether a rule matches a request in the version `kind`, like `rules.Matcher`."""
     names = rule.get("resourceNames")
     return (
-        _has(rule["apiGroups"], kind.group)
-        and _has(rule["apiVersions"], kind.version)
-        and _has(rule["operations"], request.operation)
+        _matches_value(rule["apiGroups"], kind.group)
+        and _matches_value(rule["apiVersions"], kind.version)
+        and _matches_value(rule["operations"], attributes.operation)
         and rule.get("scope", "*") in ("*", "Namespaced" if kind.is_namespaced else "Cluster")
-        and any(_names(text, request) for text in rule["resources"])
-        and (not names or request.name in names)
+        and any(_matches_resource(resource, attributes) for resource in rule["resources"])
+        and (not names or attributes.name in names)
     )
 
 
-def _has(values: Sequence[str], wanted: str) -> bool:
-    return "*" in values or wanted in values
+def _matches_value(values: Sequence[str], value: str) -> bool:
+    return "*" in values or value in values
 
 
-def _names(text: str, request: AdmissionAttributes) -> bool:
-    """Return whether `RESOURCE` or `RESOURCE/SUBRESOURCE` is that of a request."""
-    resource, _, part = text.partition("/")
-    return resource in ("*", request.kind.resource) and part in ("*", request.client.subresource)
+def _matches_resource(pattern: str, attributes: AdmissionAttributes) -> bool:
+    """Return whether `RESOURCE` or `RESOURCE/SUBRESOURCE` in a rule matches a request."""
+    resource, _, subresource = pattern.partition("/")
+    return resource in ("*", attributes.kind.resource) and subresource in (
+        "*",
+        attributes.options.subresource,
+    )

@@ -1,4 +1,4 @@
-"""Which webhooks and policies see an object again because others have changed it since."""
+"""Implements `reinvocationPolicy: IfNeeded` for mutating webhooks and policies."""
 
 from __future__ import annotations
 
@@ -11,24 +11,28 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
 
 
-class Again:
-    """What a second round asks. `called` may be asked, `wanted` are."""
+class ReinvocationContext:
+    """Tracks which mutators must run again, like `webhookReinvokeContext`.
+
+    `invoked` holds the `IfNeeded` mutators that have run since the last mutation. The next mutation
+    moves them to `to_reinvoke`.
+    """
 
     def __init__(self) -> None:
-        self.called: set[Hashable] = set()
-        self.wanted: set[Hashable] = set()
-        self._left: Object | None = None
+        self.invoked: set[Hashable] = set()
+        self.to_reinvoke: set[Hashable] = set()
+        self._last_output: Object | None = None
 
-    def want_called(self) -> None:
-        """Note that the object has changed since the calls."""
-        self.wanted.update(self.called)
-        self.called.clear()
+    def mark_mutated(self) -> None:
+        """Record a mutation: all `IfNeeded` mutators that ran before it must run again."""
+        self.to_reinvoke.update(self.invoked)
+        self.invoked.clear()
 
-    def leave(self, item: Object | None) -> None:
-        """Keep the object as it is at the end of a round."""
-        self._left = copy.deepcopy(item) if self.called else None
+    def end_pass(self, item: Object | None) -> None:
+        """Remember the object at the end of a pass, to detect later mutations."""
+        self._last_output = copy.deepcopy(item) if self.invoked else None
 
-    def return_to(self, item: Object | None) -> None:
-        """Begin the second round with an object, which others can have changed."""
-        if self.called and item != self._left:
-            self.want_called()
+    def begin_second_pass(self, item: Object | None) -> None:
+        """Record a mutation if another plugin has changed the object since `end_pass`."""
+        if self.invoked and item != self._last_output:
+            self.mark_mutated()

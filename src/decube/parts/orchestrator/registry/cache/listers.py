@@ -1,7 +1,7 @@
-"""Objects that a request needs besides its own, such as its service account.
+"""Reads the related objects that a request needs, such as a pod's ServiceAccount.
 
-They come from the caches, so a request costs no reads. One that a cache does not have is read from
-the store, because it can be new. A list has at least what this server wrote before.
+They come from the watch caches, so admission costs no store reads. A cache miss falls back to the
+store, because the object may be new. Lists include at least this server's own writes.
 """
 
 from __future__ import annotations
@@ -26,87 +26,94 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 _LISTS_MAX: Final = 10_000
-_LOOK_S: Final = 0.05
-_KEY: Final = attrgetter("key")
+_POLL_INTERVAL_S: Final = 0.05
+_ROW_KEY: Final = attrgetter("key")
 
 
 class Listers:
-    """Finds objects in the caches of a server. Callers do not modify them."""
+    """Cached reads of all kinds, like client-go's listers. Callers must not modify the results."""
 
     def __init__(
-        self, store: Store, feeds: WatchCaches, clock: Clock, tunnels: PodTunnels | None = None
+        self,
+        store: Store,
+        watch_caches: WatchCaches,
+        clock: Clock,
+        tunnels: PodTunnels | None = None,
     ) -> None:
         """With `tunnels`, webhooks in pods are called through the agents of their nodes."""
         self.tunnels = tunnels
         self._store = store
-        self._feeds = feeds
+        self._watch_caches = watch_caches
         self._clock = clock
-        self._written: dict[str, int] = {}
+        self._written_revisions: dict[str, int] = {}
         self.converter = Converter(self)
-        self._caches: dict[tuple[ResourceKind, ...], list[tuple[Cache[ObjectView], str]]] = {}
+        self._caches_by_kinds: dict[
+            tuple[ResourceKind, ...], list[tuple[Cache[ObjectView], str]]
+        ] = {}
         self._lists: dict[tuple[str, str, str], tuple[int, list[Any]]] = {}
 
-    def note(self, kind: ResourceKind, revision: int) -> None:
-        """Note the revision at which this server wrote an object of a kind."""
-        self._written[kind.group_resource] = revision
+    def record_write(self, kind: ResourceKind, revision: int) -> None:
+        """Record a write by this server, so that later lists wait for the cache to contain it."""
+        self._written_revisions[kind.group_resource] = revision
 
     def kinds(self) -> list[ResourceKind]:
         """Return all kinds that are served."""
-        return list(self._feeds.catalogue)
+        return list(self._watch_caches.catalogue)
 
     def is_unreadable(self, kind: ResourceKind, namespace: str, name: str) -> bool:
-        """Return whether the cache has only an earlier version of an object, or none."""
-        return kind.key(namespace, name) in self._feeds.of(kind).cache.unreadable
+        """Return whether an object's current row is unreadable, so the cached one is stale."""
+        return kind.key(namespace, name) in self._watch_caches.of(kind).cache.unreadable
 
-    def versions(self, kind: ResourceKind) -> list[ResourceKind]:
-        """Return a kind in its other versions."""
+    def other_versions(self, kind: ResourceKind) -> list[ResourceKind]:
+        """Return the other served versions of a kind."""
         return [
-            one
-            for one in self._feeds.catalogue
-            if one.group_resource == kind.group_resource and one is not kind
+            version
+            for version in self._watch_caches.catalogue
+            if version.group_resource == kind.group_resource and version is not kind
         ]
 
-    def kind_named(self, api_version: str, kind: str) -> ResourceKind | None:
-        """Return a kind by the names in its objects."""
-        found = self._feeds.catalogue
-        return next(
-            (one for one in found if (one.api_version, one.kind) == (api_version, kind)), None
+    def find_kind(self, api_version: str, kind: str) -> ResourceKind | None:
+        """Return the served kind with an `apiVersion` and `kind`."""
+        kinds = self._watch_caches.catalogue
+        matches = (
+            served for served in kinds if (served.api_version, served.kind) == (api_version, kind)
         )
+        return next(matches, None)
 
     async def row(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
-        """Return the row of an object, None if it does not exist. Raises `Refused`."""
+        """Return the row of an object, None if it does not exist. Raises `StatusError`."""
         key = kind.key(namespace, name)
-        entry = self._feeds.of(kind).cache.get(key)
+        entry = self._watch_caches.of(kind).cache.get(key)
         if entry is not None:
             return entry.row
-        found = await self._store.range(RangeRequest(range=KeyRange(key)))
-        return require_readable(kind, found.kvs[0]) if found.kvs else None
+        result = await self._store.range(RangeRequest(range=KeyRange(key)))
+        return require_readable(kind, result.kvs[0]) if result.kvs else None
 
     async def current_row(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
-        """Return a row like `row`, with at least what this server wrote before."""
-        cache = self._feeds.of(kind).cache
+        """Like `row`, but first wait for the cache to contain this server's own writes."""
+        cache = self._watch_caches.of(kind).cache
         if not self._is_current(kind, cache):
             await self._wait_until_current(kind, cache)
         return await self.row(kind, namespace, name)
 
-    async def some(
+    async def first(
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
     ) -> list[ObjectT]:
-        """Return the first objects of a built-in kind in a namespace. Nothing is remembered."""
-        cache = self._feeds.of(kind).cache
+        """Return the first objects of a built-in kind in a namespace, without memoizing them."""
+        cache = self._watch_caches.of(kind).cache
         if not self._is_current(kind, cache):
             await self._wait_until_current(kind, cache)
-        rows = sorted((one.row for one in cache.select("namespace", namespace)), key=_KEY)
+        rows = sorted((entry.row for entry in cache.select("namespace", namespace)), key=_ROW_KEY)
         return [decode(kind, row.value, row.mod_revision) for row in rows[:count_max]]
 
     async def get(
         self, kind: ResourceKind[ObjectT], namespace: str, name: str, *, wait_s: float = 0.0
     ) -> ObjectT | None:
-        """Return an object, None if it does not exist after a time."""
+        """Return an object, or None if it does not appear within `wait_s`."""
         row = await self.row(kind, namespace, name)
         while row is None and wait_s > 0:
-            await self._clock.sleep(_LOOK_S)
-            wait_s -= _LOOK_S
+            await self._clock.sleep(_POLL_INTERVAL_S)
+            wait_s -= _POLL_INTERVAL_S
             row = await self.row(kind, namespace, name)
         if row is None:
             return None
@@ -114,52 +121,57 @@ class Listers:
         return decode(kind, row.value, row.mod_revision)
 
     async def has_any(self, kinds: tuple[ResourceKind, ...]) -> bool:
-        """Return whether there is an object of one of these built-in kinds."""
-        if self.is_without(kinds):
+        """Return whether any object of these built-in kinds exists."""
+        if self.is_certainly_empty(kinds):
             return False
         for kind in kinds:
-            cache = self._feeds.of(kind).cache
+            cache = self._watch_caches.of(kind).cache
             if not self._is_current(kind, cache):
                 await self._wait_until_current(kind, cache)
             if cache.row_count:
                 return True
         return False
 
-    def is_without(self, kinds: tuple[ResourceKind, ...]) -> bool:
-        """Return whether there is certainly no object of these built-in kinds.
+    def is_certainly_empty(self, kinds: tuple[ResourceKind, ...]) -> bool:
+        """Return True if the caches are current and hold no object of these built-in kinds.
 
-        Each write asks that several times.
+        This is the synchronous fast path of `has_any`: every write calls it several times.
         """
-        caches = self._caches.get(kinds)
+        caches = self._caches_by_kinds.get(kinds)
         if caches is None:
-            caches = [(self._feeds.of(kind).cache, kind.group_resource) for kind in kinds]
-            self._caches[kinds] = caches
-        for cache, title in caches:
-            if cache.row_count or not cache.has(Revision(self._written.get(title, 0))):
+            caches = [(self._watch_caches.of(kind).cache, kind.group_resource) for kind in kinds]
+            self._caches_by_kinds[kinds] = caches
+        for cache, group_resource in caches:
+            if cache.row_count or not cache.has(
+                Revision(self._written_revisions.get(group_resource, 0))
+            ):
                 return False
         return True
 
     def _is_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> bool:
-        """Return whether a cache has what this server wrote before, as it nearly always does."""
-        return cache.has(Revision(self._written.get(kind.group_resource, 0)))
+        """Return whether a cache contains this server's own writes, as it nearly always does."""
+        return cache.has(Revision(self._written_revisions.get(kind.group_resource, 0)))
 
     async def _wait_until_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> None:
         await cache.wait_until_loaded()
-        await cache.wait_until(Revision(self._written.get(kind.group_resource, 0)))
+        await cache.wait_until(Revision(self._written_revisions.get(kind.group_resource, 0)))
 
     async def all(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
-        """Return all objects of a kind, or of one namespace, by name."""
-        cache = self._feeds.of(kind).cache
+        """Return the objects of a kind, optionally of one namespace, sorted by key.
+
+        The same list object is returned until the cache changes.
+        """
+        cache = self._watch_caches.of(kind).cache
         if not self._is_current(kind, cache):
             await self._wait_until_current(kind, cache)
-        place = (kind.group_resource, kind.version, namespace)
-        changes, found = self._lists.get(place, (-1, []))
+        key = (kind.group_resource, kind.version, namespace)
+        changes, objects = self._lists.get(key, (-1, []))
         if changes != cache.changes:
             entries = cache.select("namespace", namespace) if namespace else cache.entries()
-            stored = sorted((entry.row for entry in entries), key=_KEY)
+            stored = sorted((entry.row for entry in entries), key=_ROW_KEY)
             rows = await rows_in_version(kind, stored, self.converter)
-            found = [decode(kind, row.value, row.mod_revision) for row in rows]
+            objects = [decode(kind, row.value, row.mod_revision) for row in rows]
             if len(self._lists) >= _LISTS_MAX:
                 self._lists.clear()
-            self._lists[place] = (cache.changes, found)
-        return found
+            self._lists[key] = (cache.changes, objects)
+        return objects

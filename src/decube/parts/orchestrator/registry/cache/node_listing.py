@@ -1,12 +1,12 @@
-"""Lists the pods of a node without reading those of all others, as each agent does at its start."""
+"""Serves lists of pods by `spec.nodeName` from the watch cache's index, as agents need them."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.storage.listing import PIECE_BYTES, Listing
-from decube.parts.orchestrator.registry.storage.records import ROOT
+from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, Listing
+from decube.parts.orchestrator.registry.storage.records import POD_KEY_PREFIX
 from decube.store.types import LATEST, KeyRange, RangeRequest, RangeResult, Revision
 
 if TYPE_CHECKING:
@@ -15,49 +15,53 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-_BEHIND_S_MAX: Final = 1.0
+_CACHE_WAIT_S_MAX: Final = 1.0
 
 
-def open_listing(store: Store, feed: WatchCache, query: ListQuery) -> Listing:
-    """Return the list of a query. Raises `Refused` for a wrong token."""
-    is_new = query.revision == LATEST and not query.token
-    if is_new and feed.kind.key_prefix == ROOT and query.selection.value_of("spec.nodeName"):
-        return _NodeListing(store, feed, query)
-    return Listing(store, feed.kind, query, feed.cache)
+def open_listing(store: Store, watch_cache: WatchCache, query: ListQuery) -> Listing:
+    """Return the `Listing` for a query. Raises `StatusError` for an invalid `continue` token."""
+    is_latest = query.revision == LATEST and not query.token
+    if (
+        is_latest
+        and watch_cache.kind.key_prefix == POD_KEY_PREFIX
+        and query.selection.value_of("spec.nodeName")
+    ):
+        return _NodeListing(store, watch_cache, query)
+    return Listing(store, watch_cache.kind, query, watch_cache.cache)
 
 
 class _NodeListing(Listing):
-    """Finds the pods in the cache, once it has all that was written before the request."""
+    """A consistent read from the cache: it waits until the cache reaches the store's revision."""
 
-    def __init__(self, store: Store, feed: WatchCache, query: ListQuery) -> None:
-        super().__init__(store, feed.kind, query, feed.cache)
-        self._cache = feed.cache
+    def __init__(self, store: Store, watch_cache: WatchCache, query: ListQuery) -> None:
+        super().__init__(store, watch_cache.kind, query, watch_cache.cache)
+        self._pods = watch_cache.cache
         self._node = query.selection.value_of("spec.nodeName")
-        self._found: list[KeyValue] | None = None
+        self._rows: list[KeyValue] | None = None
 
     async def _read(self) -> RangeResult:
-        if self._found is None and self.revision == LATEST:
-            self._found = await self._find()
-        if self._found is None:
+        if self._rows is None and self.revision == LATEST:
+            self._rows = await self._rows_from_cache()
+        if self._rows is None:
             return await super()._read()
         page, size = [], 0
-        while self._found and size < PIECE_BYTES:
-            page.append(self._found.pop())
+        while self._rows and size < CHUNK_BYTES:
+            page.append(self._rows.pop())
             size += len(page[-1].value)
-        count = len(page) + len(self._found)
-        return RangeResult(Revision(self.revision), tuple(page), count, more=bool(self._found))
+        count = len(page) + len(self._rows)
+        return RangeResult(Revision(self.revision), tuple(page), count, more=bool(self._rows))
 
-    async def _find(self) -> list[KeyValue] | None:
-        """Return all pods of the node, the first one last; None if the cache is not current."""
+    async def _rows_from_cache(self) -> list[KeyValue] | None:
+        """Return the node's pods in reverse order; None if the cache lags too far behind."""
         newest = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
         try:
-            async with asyncio.timeout(_BEHIND_S_MAX):
-                await self._cache.wait_until_loaded()
-                await self._cache.wait_until(newest.revision)
+            async with asyncio.timeout(_CACHE_WAIT_S_MAX):
+                await self._pods.wait_until_loaded()
+                await self._pods.wait_until(newest.revision)
         except TimeoutError:
             return None
-        self.revision = self._cache.revision
+        self.revision = self._pods.revision
         start, end = self._keys.key, self._keys.end
-        found = (entry.row for entry in self._cache.select("node", self._node))
-        rows = (row for row in found if start <= row.key < end)
+        on_node = (entry.row for entry in self._pods.select("node", self._node))
+        rows = (row for row in on_node if start <= row.key < end)
         return sorted(rows, key=lambda row: row.key, reverse=True)

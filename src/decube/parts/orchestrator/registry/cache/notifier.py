@@ -1,7 +1,7 @@
-"""Wakes clients that wait for changes: thousands of them, without delaying other requests.
+"""Wakes thousands of waiting watchers without starving other requests.
 
-A change can concern hundreds of clients. They are woken a few at a time, and between them the event
-loop serves other requests. What changes before their turn reaches them together.
+One change can concern hundreds of watchers. They are woken a few per iteration of the event loop,
+and each receives all changes that accumulate until its turn.
 """
 
 from __future__ import annotations
@@ -10,74 +10,74 @@ import asyncio
 from collections import deque
 from typing import Final
 
-_TOGETHER: Final = 8
+_WAKEUPS_PER_ITERATION: Final = 8
 
 
-class Turns:
-    """The clients to wake, in order."""
+class WakeQueue:
+    """Resolves futures in order, a few per iteration of the event loop."""
 
     def __init__(self) -> None:
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._waiters: deque[asyncio.Future[None]] = deque()
 
-    def add(self, client: asyncio.Future[None]) -> None:
-        """Wake a client when it is its turn."""
-        self._waiting.append(client)
-        if len(self._waiting) == 1:
-            client.get_loop().call_soon(self._wake)
+    def add(self, waiter: asyncio.Future[None]) -> None:
+        """Schedule a waiter to be woken."""
+        self._waiters.append(waiter)
+        if len(self._waiters) == 1:
+            waiter.get_loop().call_soon(self._wake)
 
     def _wake(self) -> None:
-        for _ in range(min(_TOGETHER, len(self._waiting))):
-            _finish(self._waiting.popleft())
-        if self._waiting:
-            self._waiting[0].get_loop().call_soon(self._wake)
+        for _ in range(min(_WAKEUPS_PER_ITERATION, len(self._waiters))):
+            _resolve(self._waiters.popleft())
+        if self._waiters:
+            self._waiters[0].get_loop().call_soon(self._wake)
 
 
-class Bell:
-    """Tells one client that something has happened since it last looked."""
+class Notifier:
+    """An auto-resetting `asyncio.Event` for one waiter, which wakes it through a `WakeQueue`."""
 
-    __slots__ = ("_client", "_has_rung", "_timer", "_timer_s", "_turns")
+    __slots__ = ("_is_notified", "_queue", "_timer", "_timer_s", "_waiter")
 
-    def __init__(self, turns: Turns) -> None:
-        self._turns = turns
-        self._has_rung = False
-        self._client: asyncio.Future[None] | None = None
+    def __init__(self, queue: WakeQueue) -> None:
+        self._queue = queue
+        self._is_notified = False
+        self._waiter: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
 
-    def ring(self) -> None:
-        """Wake the client, or let its next `wait` return at once."""
-        if not self._has_rung:
-            self._has_rung = True
-            if self._client is not None:
-                self._turns.add(self._client)
+    def notify(self) -> None:
+        """Wake the waiter, or make its next `wait` return at once."""
+        if not self._is_notified:
+            self._is_notified = True
+            if self._waiter is not None:
+                self._queue.add(self._waiter)
 
     async def wait(self, timeout_s: float) -> bool:
-        """Return whether it has rung, as soon as it has or after a time."""
+        """Wait for a notification. Return False on a timeout."""
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + timeout_s
-        while not self._has_rung and loop.time() < until_s:
-            self._client = loop.create_future()
-            self._set_timer(loop, until_s)
+        deadline_s = loop.time() + timeout_s
+        while not self._is_notified and loop.time() < deadline_s:
+            self._waiter = loop.create_future()
+            self._set_timer(loop, deadline_s)
             try:
-                await self._client
+                await self._waiter
             except asyncio.CancelledError:
                 self._stop_timer()
                 raise
             finally:
-                self._client = None
-        has_rung, self._has_rung = self._has_rung, False
-        return has_rung
+                self._waiter = None
+        was_notified, self._is_notified = self._is_notified, False
+        return was_notified
 
-    def _set_timer(self, loop: asyncio.AbstractEventLoop, until_s: float) -> None:
-        """Wake the client at a time. An earlier timer stays: most of them see a change first."""
-        if self._timer is None or self._timer_s > until_s:
+    def _set_timer(self, loop: asyncio.AbstractEventLoop, deadline_s: float) -> None:
+        """Arm the timeout. An earlier timer is reused, since most waits end with a notification."""
+        if self._timer is None or self._timer_s > deadline_s:
             self._stop_timer()
-            self._timer, self._timer_s = loop.call_at(until_s, self._on_time), until_s
+            self._timer, self._timer_s = loop.call_at(deadline_s, self._on_timeout), deadline_s
 
-    def _on_time(self) -> None:
+    def _on_timeout(self) -> None:
         self._timer = None
-        if self._client is not None:
-            _finish(self._client)
+        if self._waiter is not None:
+            _resolve(self._waiter)
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -85,6 +85,6 @@ class Bell:
             self._timer = None
 
 
-def _finish(client: asyncio.Future[None]) -> None:
-    if not client.done():
-        client.set_result(None)
+def _resolve(waiter: asyncio.Future[None]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)

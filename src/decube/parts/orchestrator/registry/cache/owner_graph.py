@@ -1,7 +1,7 @@
-"""Which objects own others, of all kinds, in a cache without the objects themselves.
+"""The `ownerReferences` between all objects, like the garbage collector's dependency graph.
 
-An object refers to its owners by kind, name and id. An owner with the same name but another id is
-another object.
+It keeps only metadata, not the objects. An owner is identified by its uid: an object with the same
+name but another uid is not that owner.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import msgspec
 
 from decube.objects.cache import Cache
 from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
-from decube.parts.orchestrator.registry.storage.records import ROOT
+from decube.parts.orchestrator.registry.storage.records import POD_KEY_PREFIX
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import KeyRange
 
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Revision
 
-_ROOT: Final = b"/decube/kubernetes/"
+_KEY_PREFIX: Final = b"/decube/kubernetes/"
 
 
-class OwnerReference(msgspec.Struct, frozen=True, rename="camel"):
-    """An owner of an object. With `block_owner_deletion`, it can wait for the object's end."""
+class OwnerEdge(msgspec.Struct, frozen=True, rename="camel"):
+    """An entry of an object's `ownerReferences`: an edge from the object to its owner."""
 
     api_version: str = ""
     kind: str = ""
@@ -40,11 +40,11 @@ class OwnerReference(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class GraphNode(msgspec.Struct, frozen=True):
-    """What is known about an object. Of an unreadable row, that is only its namespace."""
+    """The metadata of one object. An unreadable row has only its `namespace`."""
 
     uid: str = ""
     namespace: str = ""
-    owners: tuple[OwnerReference, ...] = ()
+    owners: tuple[OwnerEdge, ...] = ()
     finalizers: tuple[str, ...] = ()
     is_terminating: bool = False
     is_record: bool = False
@@ -54,12 +54,12 @@ class GraphNode(msgspec.Struct, frozen=True):
 class _Metadata(msgspec.Struct, rename="camel"):
     uid: str = ""
     namespace: str = ""
-    owner_references: tuple[OwnerReference, ...] = ()
+    owner_references: tuple[OwnerEdge, ...] = ()
     finalizers: tuple[str, ...] = ()
     deletion_timestamp: str = ""
 
 
-class _Stored(msgspec.Struct):
+class _PartialObject(msgspec.Struct):
     metadata: _Metadata = msgspec.field(default_factory=_Metadata)
 
 
@@ -71,49 +71,51 @@ class _PodSpec(msgspec.Struct, frozen=True):
     containers: tuple[_Container, ...] | None = ()
 
 
-class _Pod(_Stored):
+class _PartialPod(_PartialObject):
     spec: _PodSpec = _PodSpec()
 
 
-_DECODER: Final = msgspec.json.Decoder(_Stored)
-_POD_DECODER: Final = msgspec.json.Decoder(_Pod)
-_PODS: Final = ROOT.encode()
-_OTHER_ROWS: Final = (_ROOT + b"reserved/", _ROOT + b"servers/")
-_UNREADABLE: Final = "unreadable"
+_DECODER: Final = msgspec.json.Decoder(_PartialObject)
+_POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
+_POD_KEY_PREFIX: Final = POD_KEY_PREFIX.encode()
+_NON_OBJECT_PREFIXES: Final = (_KEY_PREFIX + b"reserved/", _KEY_PREFIX + b"servers/")
+_UNREADABLE_INDEX: Final = "unreadable"
 
 
-def relative_of(row: KeyValue) -> GraphNode:
-    """Read a row."""
+def graph_node_of(row: KeyValue) -> GraphNode:
+    """Decode the graph node of a row."""
     if unreadable_reason(row):
-        return _unreadable(row.key)
+        return _unreadable_node(row.key)
     is_record = False
     try:
-        if row.key.startswith(_PODS):
+        if row.key.startswith(_POD_KEY_PREFIX):
             pod = _POD_DECODER.decode(row.value)
-            found, is_record = pod.metadata, not pod.spec.containers
+            metadata, is_record = pod.metadata, not pod.spec.containers
         else:
-            found = _DECODER.decode(row.value).metadata
+            metadata = _DECODER.decode(row.value).metadata
     except (msgspec.DecodeError, UnicodeDecodeError):
-        return _unreadable(row.key)
+        return _unreadable_node(row.key)
     return GraphNode(
-        found.uid,
-        sys.intern(found.namespace),
-        found.owner_references,
-        found.finalizers,
-        bool(found.deletion_timestamp),
+        metadata.uid,
+        sys.intern(metadata.namespace),
+        metadata.owner_references,
+        metadata.finalizers,
+        bool(metadata.deletion_timestamp),
         is_record,
     )
 
 
-def _unreadable(key: bytes) -> GraphNode:
-    if key.startswith(_OTHER_ROWS):
+def _unreadable_node(key: bytes) -> GraphNode:
+    if key.startswith(_NON_OBJECT_PREFIXES):
         return GraphNode()
-    namespace, slash, _ = key.decode(errors="replace").removeprefix(_root_of(key)).partition("/")
+    namespace, slash, _ = (
+        key.decode(errors="replace").removeprefix(_key_prefix_of(key)).partition("/")
+    )
     return GraphNode(namespace=sys.intern(namespace) if slash else "", is_unreadable=True)
 
 
-class _Relatives(Cache[GraphNode]):
-    """Keeps no objects, which would take most of the memory."""
+class _GraphCache(Cache[GraphNode]):
+    """A cache that drops the rows' values, which would take most of the memory."""
 
     def kept(self, row: KeyValue) -> KeyValue:
         """Return the row without its value."""
@@ -121,61 +123,61 @@ class _Relatives(Cache[GraphNode]):
 
 
 class OwnerGraph:
-    """All objects with their owners. `run` follows the store."""
+    """Indexes all objects by owner and by namespace. It is current only while `run` runs."""
 
     def __init__(self, store: Store, catalogue: Catalogue | None = None) -> None:
         indexes: dict[str, Callable[[GraphNode], Iterable[str]]] = {
-            "owner": lambda one: (owner.uid for owner in one.owners),
-            "namespace": lambda one: (one.namespace,) if one.namespace else (),
-            _UNREADABLE: lambda relative: ("",) if relative.is_unreadable else (),
+            "owner": lambda node: (owner.uid for owner in node.owners),
+            "namespace": lambda node: (node.namespace,) if node.namespace else (),
+            _UNREADABLE_INDEX: lambda node: ("",) if node.is_unreadable else (),
         }
         self.caches = tuple(
-            _Relatives(store, KeyRange.prefix(root), view=relative_of, indexes=indexes)
-            for root in (_ROOT, _PODS)
+            _GraphCache(store, KeyRange.prefix(prefix), view=graph_node_of, indexes=indexes)
+            for prefix in (_KEY_PREFIX, _POD_KEY_PREFIX)
         )
         self._catalogue = catalogue or Catalogue()
         self._is_running = False
 
     async def run(self) -> None:
-        """Follow the store until cancelled."""
+        """List and watch the store until cancelled."""
         self._is_running = True
         try:
             async with asyncio.TaskGroup() as tasks:
                 for cache in self.caches:
-                    tasks.create_task(cache.run(), name="relations-cache")
+                    tasks.create_task(cache.run(), name="owner-graph-cache")
         finally:
             self._is_running = False
 
     async def wait_until(self, revision: Revision) -> None:
-        """Return when all changes up to a revision are known."""
+        """Wait until the graph contains all changes up to a revision."""
         for cache in self.caches:
             await cache.wait_until_loaded()
             await cache.wait_until(revision)
 
     def is_served(self, key: bytes) -> bool:
-        """Return whether a key is that of an object of a known kind."""
-        return self._catalogue.find_by_prefix(_root_of(key)) is not None
+        """Return whether a storage key belongs to a kind that is currently served."""
+        return self._catalogue.find_by_prefix(_key_prefix_of(key)) is not None
 
     def kind_of_key(self, key: bytes) -> ResourceKind:
-        """Return the kind of the object with a key. Raises `KeyError` if it is unknown."""
-        kind = self._catalogue.find_by_prefix(_root_of(key))
+        """Return the kind of a storage key. Raises `KeyError` if it is not served."""
+        kind = self._catalogue.find_by_prefix(_key_prefix_of(key))
         if kind is None:
             raise KeyError(key)
         return kind
 
     def get(self, key: bytes) -> Entry[GraphNode] | None:
-        """Return an object."""
-        return next((found for cache in self.caches if (found := cache.get(key))), None)
+        """Return the entry of a storage key, None if the object does not exist."""
+        return next((entry for cache in self.caches if (entry := cache.get(key))), None)
 
     def dependents(self, uid: str) -> Iterator[Entry[GraphNode]]:
-        """Return the objects that an object owns."""
+        """Yield the objects whose `ownerReferences` contain a uid."""
         for cache in self.caches:
             for entry in cache.select("owner", uid):
                 if self.is_served(entry.row.key):
                     yield entry
 
     def dependents_by_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
-        """Return the objects that name an owner whose uid is unknown. It reads all entries."""
+        """Yield the dependents of an owner whose uid is unknown. This scans the whole graph."""
         name = key.rpartition(b"/")[2].decode(errors="replace")
         for cache in self.caches:
             for entry in cache.entries():
@@ -185,29 +187,29 @@ class OwnerGraph:
                     yield entry
 
     def unreadable(self) -> Iterator[bytes]:
-        """Return the keys of unreadable objects; none while the cache is not kept up to date."""
+        """Yield the keys of unreadable rows; none while the graph is not running."""
         for cache in self.caches if self._is_running else ():
-            for entry in cache.select(_UNREADABLE, ""):
+            for entry in cache.select(_UNREADABLE_INDEX, ""):
                 if self.is_served(entry.row.key):
                     yield entry.row.key
 
     def in_namespace(self, namespace: str) -> Iterator[Entry[GraphNode]]:
-        """Return the objects in a namespace."""
+        """Yield the objects of all kinds in a namespace."""
         for cache in self.caches:
             for entry in cache.select("namespace", namespace):
                 if self.is_served(entry.row.key):
                     yield entry
 
     def of_kind(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:
-        """Return all objects of a kind."""
-        start = f"{group}/{resource}/".encode()
+        """Yield all objects of a `GroupResource`."""
+        prefix = f"{group}/{resource}/".encode()
         for cache in self.caches:
             for entry in cache.entries():
-                if entry.row.key.removeprefix(_ROOT).startswith(start):
+                if entry.row.key.removeprefix(_KEY_PREFIX).startswith(prefix):
                     yield entry
 
-    def owner_key(self, owner: OwnerReference, namespace: str) -> bytes | None:
-        """Return the key of an owner, None if its kind is unknown or cannot be one."""
+    def owner_key(self, owner: OwnerEdge, namespace: str) -> bytes | None:
+        """Return an owner's storage key; None if its kind is unknown or has the wrong scope."""
         group = owner.api_version.rpartition("/")[0]
         kind = self._catalogue.find_by_kind(group, owner.kind)
         if kind is None or (kind.is_namespaced and not namespace):
@@ -215,7 +217,7 @@ class OwnerGraph:
         return kind.key(namespace, owner.name)
 
 
-def _root_of(key: bytes) -> str:
-    """Return the start of a key that all objects of a kind have."""
-    parts = key.decode(errors="replace").split("/")
-    return f"{'/'.join(parts[: 5 if key.startswith(_ROOT) else 3])}/"
+def _key_prefix_of(key: bytes) -> str:
+    """Return the part of a storage key that identifies the kind."""
+    segments = key.decode(errors="replace").split("/")
+    return f"{'/'.join(segments[: 5 if key.startswith(_KEY_PREFIX) else 3])}/"

@@ -1,8 +1,7 @@
-"""Passes the changes of a kind to all clients that watch it.
+"""The watch cache of one kind, like kube-apiserver's `Cacher`.
 
-One cache for each kind follows the store. Clients wait in groups: for all objects, a namespace, an
-object, or the pods of a node. So a change costs nothing for those whom it does not concern, and its
-JSON is made once for all.
+One store watch feeds all client watches. They are grouped by scope: all objects, a namespace, a
+name, or the pods of a node. An event costs nothing for other scopes, and is encoded only once.
 """
 
 from __future__ import annotations
@@ -13,18 +12,18 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Compacted
 from decube.objects.cache import Cache
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.cache.notifier import Bell, Turns
+from decube.parts.orchestrator.registry.cache.notifier import Notifier, WakeQueue
 from decube.parts.orchestrator.registry.storage.rows import response_json
 from decube.parts.orchestrator.registry.storage.selection import (
     ObjectView,
     SelectionPredicate,
-    namespace_of,
-    node_of,
-    owners_of,
-    unowned_in,
+    index_by_namespace,
+    index_by_node,
+    index_by_owner,
+    index_orphans,
     view_of,
 )
-from decube.parts.orchestrator.registry.storage.unreadable import check_row
+from decube.parts.orchestrator.registry.storage.unreadable import require_intact
 from decube.store.types import KeyRange, Revision
 
 if TYPE_CHECKING:
@@ -37,22 +36,22 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 INDEXES: Final = {
-    "namespace": namespace_of,
-    "node": node_of,
-    "owner": owners_of,
-    "unowned": unowned_in,
+    "namespace": index_by_namespace,
+    "node": index_by_node,
+    "owner": index_by_owner,
+    "unowned": index_orphans,
 }
-_WAITING_MAX: Final = 1_000
-_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
+_BUFFERED_MAX: Final = 1_000
+_BUFFERED_BYTES_MAX: Final = 4 * 1024 * 1024
 Scope = tuple[str, str]
-"""A group of watches: what they have in common, and its value."""
+"""The index name and value by which watches are grouped, such as `("node", "worker-1")`."""
 _ALL: Final[Scope] = ("", "")
 
 
 class WatchEvent:
-    """One change. `before` is None for a new object, `after` for a deleted one."""
+    """A change of one object. `before` is None for a creation, `after` for a deletion."""
 
-    __slots__ = ("_kind", "_texts", "after", "before", "revision", "size_bytes")
+    __slots__ = ("_encoded", "_kind", "after", "before", "revision", "size_bytes")
 
     def __init__(self, kind: ResourceKind, event: CacheEvent[ObjectView]) -> None:
         self.revision = event.revision
@@ -60,163 +59,168 @@ class WatchEvent:
         self.after = event.after
         self.size_bytes = event.size_bytes
         self._kind = kind
-        self._texts: dict[str, bytes] = {}
+        self._encoded: dict[str, bytes] = {}
 
     def type_for(self, selection: SelectionPredicate) -> str:
-        """Return what the change is for a selection: ADDED, MODIFIED, DELETED or nothing."""
-        was, is_now = (
+        """Return ADDED, MODIFIED or DELETED as a watch with these selectors sees it, or ""."""
+        matched_before, matches_now = (
             entry is not None and selection.matches(entry.row, entry.view)
             for entry in (self.before, self.after)
         )
-        if was:
-            return "MODIFIED" if is_now else "DELETED"
-        return "ADDED" if is_now else ""
+        if matched_before:
+            return "MODIFIED" if matches_now else "DELETED"
+        return "ADDED" if matches_now else ""
 
-    def encode(self, what: str) -> bytes:
-        """Return the change as a line of a watch."""
-        line = self._texts.get(what)
+    def encode(self, event_type: str) -> bytes:
+        """Return the event as a JSON line of a watch response."""
+        line = self._encoded.get(event_type)
         if line is None:
             entry = self.before if self.after is None else self.after
             value = b"" if entry is None else entry.row.value
             item = response_json(self._kind, value, self.revision)
-            line = self._texts[what] = b'{"type":"%b","object":%b}\n' % (what.encode(), item)
+            line = self._encoded[event_type] = b'{"type":"%b","object":%b}\n' % (
+                event_type.encode(),
+                item,
+            )
         return line
 
 
 class Subscription:
-    """The changes that one client still has to get.
+    """The pending events of one client watch, like a `cacheWatcher`.
 
-    Above a limit they do not wait here, and are read from the history when the client continues.
-    The client has those until the revision `seen`, which the feed may not have reached yet.
+    If a slow client overflows the buffer, the events are dropped here and replayed from the cache's
+    history. `start_revision` may be ahead of the cache.
     """
 
-    def __init__(self, feed: WatchCache, scope: Scope, seen: int) -> None:
-        self._feed = feed
+    def __init__(self, watch_cache: WatchCache, scope: Scope, start_revision: int) -> None:
+        self._watch_cache = watch_cache
         self._scope = scope
-        self._seen = seen
-        self._waiting: list[WatchEvent] = []
-        self.waiting_bytes = 0
-        self._continue_after: int | None = None
-        self._bell = Bell(feed.turns)
+        self._start_revision = start_revision
+        self._buffer: list[WatchEvent] = []
+        self.buffered_bytes = 0
+        self._replay_after: int | None = None
+        self._notifier = Notifier(watch_cache.wake_queue)
         self.is_expired = False
 
-    def add(self, change: WatchEvent) -> None:
-        """Add a change."""
-        if self._continue_after is not None or self.is_expired or change.revision <= self._seen:
+    def add(self, event: WatchEvent) -> None:
+        """Buffer an event and wake the client."""
+        if (
+            self._replay_after is not None
+            or self.is_expired
+            or event.revision <= self._start_revision
+        ):
             return
-        self._waiting.append(change)
-        self.waiting_bytes += change.size_bytes
-        self._bell.ring()
-        if len(self._waiting) > _WAITING_MAX or self.waiting_bytes > _WAITING_BYTES_MAX:
-            self.read_after(self._waiting[0].revision - 1)
+        self._buffer.append(event)
+        self.buffered_bytes += event.size_bytes
+        self._notifier.notify()
+        if len(self._buffer) > _BUFFERED_MAX or self.buffered_bytes > _BUFFERED_BYTES_MAX:
+            self.replay_after(self._buffer[0].revision - 1)
 
-    def read_after(self, revision: int) -> None:
-        """Have the changes after a revision read from the history."""
-        self._continue_after = revision
+    def replay_after(self, revision: int) -> None:
+        """Discard the buffer, and serve the events after a revision from the history."""
+        self._replay_after = revision
         self._clear()
-        self._bell.ring()
+        self._notifier.notify()
 
-    def end(self) -> None:
-        """Pass on no more changes, because some are missing."""
+    def expire(self) -> None:
+        """End the watch with 410 Gone, because events were lost to compaction."""
         self.is_expired = True
         self._clear()
-        self._bell.ring()
+        self._notifier.notify()
 
     async def next(self, timeout_s: float) -> list[WatchEvent]:
-        """Return the next changes; none after a time without one, or if it `is_expired`."""
-        while not self.is_expired and await self._bell.wait(timeout_s):
-            if changes := self._take():
-                return changes
+        """Return the next events, or an empty list on a timeout or if the watch `is_expired`."""
+        while not self.is_expired and await self._notifier.wait(timeout_s):
+            if events := self._take():
+                return events
         return []
 
     def _take(self) -> list[WatchEvent]:
-        changes = self._waiting
-        if self._continue_after is not None:
+        events = self._buffer
+        if self._replay_after is not None:
             try:
-                changes, after = self._feed.changes_after(self._continue_after, self._scope)
+                events, next_revision = self._watch_cache.events_after(
+                    self._replay_after, self._scope
+                )
             except Compacted:
-                self.end()
+                self.expire()
                 return []
-            self._continue_after = after
-        if self._continue_after is not None:
-            self._bell.ring()
+            self._replay_after = next_revision
+        if self._replay_after is not None:
+            self._notifier.notify()
         self._clear()
-        return changes
+        return events
 
     def _clear(self) -> None:
-        self._waiting = []
-        self.waiting_bytes = 0
+        self._buffer = []
+        self.buffered_bytes = 0
 
 
-class _FeedCache(Cache[ObjectView]):
-    """Keeps the last readable version of an object: agents stop a pod that they see deleted."""
+class _LastReadableCache(Cache[ObjectView]):
+    """Keeps an object's last readable version: agents would stop a pod that seems deleted."""
 
     keeps_last_readable = True
 
 
 def _checked_view(row: KeyValue) -> ObjectView:
-    check_row(row)
+    require_intact(row)
     return view_of(row)
 
 
 class WatchCache:
-    """The cache of a kind, and the clients that watch it. `run` follows the store."""
+    """Caches all objects of a kind, and dispatches their events to client watches."""
 
     def __init__(self, store: Store, kind: ResourceKind) -> None:
         self.kind = kind
-        self.name = f"{kind.resource}-feed"
-        self.cache: Cache[ObjectView] = _FeedCache(
+        self.name = f"{kind.resource}-watch-cache"
+        self.cache: Cache[ObjectView] = _LastReadableCache(
             store,
             KeyRange.prefix(kind.key_prefix.encode()),
             view=_checked_view,
             indexes=INDEXES,
         )
         self.revision = Revision(0)
-        self.turns = Turns()
-        self._groups: dict[Scope, set[Subscription]] = {}
-        self._ready = asyncio.Event()
+        self.wake_queue = WakeQueue()
+        self._subscriptions: dict[Scope, set[Subscription]] = {}
+        self._synced = asyncio.Event()
 
     @property
     def has_synced(self) -> bool:
-        """Whether it has all changes from now on."""
-        return self._ready.is_set()
+        """Whether the initial list is loaded, like an informer's `HasSynced`."""
+        return self._synced.is_set()
 
     async def wait_until_synced(self) -> None:
-        """Return when it has all changes from now on."""
-        await self._ready.wait()
+        """Wait until the initial list is loaded."""
+        await self._synced.wait()
 
     async def run(self) -> None:
-        """Follow the store until cancelled."""
+        """List and watch the store until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.cache.run(), name=f"{self.kind.resource}-cache")
-            tasks.create_task(self._distribute(), name=f"{self.kind.resource}-feed")
+            tasks.create_task(self._dispatch_events(), name=f"{self.kind.resource}-dispatcher")
 
-    async def _distribute(self) -> None:
+    async def _dispatch_events(self) -> None:
         while True:
             await self.cache.wait_until_loaded()
             self.revision = self.cache.revision
-            self._ready.set()
+            self._synced.set()
             try:
                 async for events in self.cache.watch(self.revision):
                     for event in events:
-                        self._pass_on(WatchEvent(self.kind, event))
+                        self._dispatch(WatchEvent(self.kind, event))
                     self.revision = self.cache.revision
             except Compacted:
-                self._ready.clear()
-                for group in self._groups.values():
+                self._synced.clear()
+                for group in self._subscriptions.values():
                     for subscription in group:
-                        subscription.end()
+                        subscription.expire()
 
-    def _pass_on(self, change: WatchEvent) -> None:
-        scopes = {_ALL}
-        for entry in (change.before, change.after):
-            if entry is not None:
-                scopes.update(self._scopes(entry))
-        for scope in scopes:
-            for subscription in self._groups.get(scope, ()):
-                subscription.add(change)
+    def _dispatch(self, event: WatchEvent) -> None:
+        for scope in self._event_scopes(event):
+            for subscription in self._subscriptions.get(scope, ()):
+                subscription.add(event)
 
-    def _scopes(self, entry: Entry[ObjectView]) -> Iterator[Scope]:
+    def _entry_scopes(self, entry: Entry[ObjectView]) -> Iterator[Scope]:
         namespace, name = self.kind.parse_key(entry.row.key)
         yield "namespace", namespace
         yield "name", f"{namespace}/{name}"
@@ -224,52 +228,55 @@ class WatchCache:
             yield "node", entry.view.spec.node_name
 
     async def subscribe(
-        self, namespace: str, selection: SelectionPredicate, seen: int
+        self, namespace: str, selection: SelectionPredicate, revision: int
     ) -> Subscription:
-        """Begin a watch after a revision. Raises `StatusError`; `unsubscribe` it."""
-        await self._ready.wait()
+        """Start a watch after a revision; `unsubscribe` ends it. Raises a 410 `StatusError`."""
+        await self._synced.wait()
         scope = _scope_of(namespace, selection)
-        subscription = Subscription(self, scope, seen)
+        subscription = Subscription(self, scope, revision)
         try:
-            if self.cache.changes_between(Revision(seen), self.revision):
-                subscription.read_after(seen)
+            if self.cache.changes_between(Revision(revision), self.revision):
+                subscription.replay_after(revision)
         except Compacted as error:
-            text = f"too old resource version: {seen} ({self.revision})"
-            raise StatusError("Expired", text) from error
-        self._groups.setdefault(scope, set()).add(subscription)
+            message = f"too old resource version: {revision} ({self.revision})"
+            raise StatusError("Expired", message) from error
+        self._subscriptions.setdefault(scope, set()).add(subscription)
         return subscription
 
-    def changes_after(self, seen: int, scope: Scope) -> tuple[list[WatchEvent], int | None]:
-        """Return some changes after a revision, and where to continue. Raises `Compacted`."""
-        found: list[WatchEvent] = []
+    def events_after(self, revision: int, scope: Scope) -> tuple[list[WatchEvent], int | None]:
+        """Return a batch of past events, and the revision to continue after. Raises `Compacted`."""
+        events: list[WatchEvent] = []
         size = 0
-        for event in self.cache.changes_between(Revision(seen), self.revision):
-            is_full = len(found) >= _WAITING_MAX or size >= _WAITING_BYTES_MAX
-            if is_full and event.revision > found[-1].revision:
-                return found, found[-1].revision
-            change = WatchEvent(self.kind, event)
-            if scope == _ALL or scope in self._scopes_of(change):
-                found.append(change)
-                size += change.size_bytes
-        return found, None
+        for cached in self.cache.changes_between(Revision(revision), self.revision):
+            is_full = len(events) >= _BUFFERED_MAX or size >= _BUFFERED_BYTES_MAX
+            if is_full and cached.revision > events[-1].revision:
+                return events, events[-1].revision
+            event = WatchEvent(self.kind, cached)
+            if scope == _ALL or scope in self._event_scopes(event):
+                events.append(event)
+                size += event.size_bytes
+        return events, None
 
-    def _scopes_of(self, change: WatchEvent) -> set[Scope]:
-        entries = (entry for entry in (change.before, change.after) if entry is not None)
-        return {scope for entry in entries for scope in self._scopes(entry)}
+    def _event_scopes(self, event: WatchEvent) -> set[Scope]:
+        scopes = {_ALL}
+        for entry in (event.before, event.after):
+            if entry is not None:
+                scopes.update(self._entry_scopes(entry))
+        return scopes
 
     def unsubscribe(
         self, namespace: str, selection: SelectionPredicate, subscription: Subscription
     ) -> None:
-        """End a watch."""
+        """Stop sending events to a watch."""
         scope = _scope_of(namespace, selection)
-        group = self._groups.get(scope, set())
+        group = self._subscriptions.get(scope, set())
         group.discard(subscription)
         if not group:
-            self._groups.pop(scope, None)
+            self._subscriptions.pop(scope, None)
 
 
 def _scope_of(namespace: str, selection: SelectionPredicate) -> Scope:
-    """Return the smallest group that has all that a watch wants."""
+    """Return the narrowest scope that contains every object a watch can match."""
     if name := selection.value_of("metadata.name"):
         scope = namespace or selection.value_of("metadata.namespace")
         if scope or not selection.kind.is_namespaced:

@@ -1,4 +1,4 @@
-"""Starts the process that evaluates rules, and asks it."""
+"""Starts the CEL worker process on demand, and sends it requests."""
 
 from __future__ import annotations
 
@@ -11,73 +11,81 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.cel.protocol import FAULTS, RESULTS, receive, send
+from decube.parts.orchestrator.registry.cel.protocol import (
+    FAILURES_DECODER,
+    RESULTS_DECODER,
+    read_message,
+    write_message,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cel.protocol import (
-        Evaluation,
-        Fault,
-        Request,
-        Result,
-        TypeCheck,
+        CelResult,
+        EvaluationRequest,
+        RuleFailure,
+        RuleRequest,
+        TypeCheckRequest,
     )
 
 _WORKER: Final = "decube.parts.orchestrator.registry.cel.worker"
-_WAIT_S: Final = 60.0
-"""The longest time for an answer. The process has a shorter limit, in processor time."""
+_RESPONSE_TIMEOUT_S: Final = 60.0
+"""A backstop in wall-clock time. The worker enforces a much shorter limit on its CPU time."""
 
 
 class CelEvaluator:
-    """One process, from its first use. Requests wait for each other."""
+    """The client of one CEL worker, which serves one request at a time.
+
+    Every method raises a 403 `StatusError` if the worker exceeds its CPU or memory limit.
+    """
 
     def __init__(self) -> None:
         self._process: subprocess.Popen[bytes] | None = None
         self._lock = asyncio.Lock()
 
-    async def ask(self, request: Request) -> tuple[Fault, ...]:
-        """Return the broken rules. Raises `StatusError` if they need too much."""
+    async def validate(self, request: RuleRequest) -> tuple[RuleFailure, ...]:
+        """Evaluate `x-kubernetes-validations` rules, and return the failures."""
         async with self._lock:
-            return FAULTS.decode(await asyncio.to_thread(self._ask, request))
+            return FAILURES_DECODER.decode(await asyncio.to_thread(self._round_trip, request))
 
-    async def evaluate(self, evaluation: Evaluation) -> tuple[Result, ...]:
-        """Return the values of expressions. Raises `StatusError` if they need too much."""
+    async def evaluate(self, request: EvaluationRequest) -> tuple[CelResult, ...]:
+        """Evaluate admission expressions, and return one result for each."""
         async with self._lock:
-            return RESULTS.decode(await asyncio.to_thread(self._ask, evaluation))
+            return RESULTS_DECODER.decode(await asyncio.to_thread(self._round_trip, request))
 
-    async def check_types(self, check: TypeCheck) -> tuple[Result, ...]:
-        """Return why expressions do not suit the types. Raises `StatusError` if they need too much."""
+    async def check_types(self, request: TypeCheckRequest) -> tuple[CelResult, ...]:
+        """Type-check a policy's expressions, and return one result for each."""
         async with self._lock:
-            return RESULTS.decode(await asyncio.to_thread(self._ask, check))
+            return RESULTS_DECODER.decode(await asyncio.to_thread(self._round_trip, request))
 
-    def _ask(self, request: Request | Evaluation | TypeCheck) -> bytes:
+    def _round_trip(self, request: RuleRequest | EvaluationRequest | TypeCheckRequest) -> bytes:
         for _ in range(2):
-            process = self._running()
+            process = self._ensure_worker()
             if process.stdin is None or process.stdout is None:
                 break
             try:
-                send(process.stdin, request)
-                if select.select([process.stdout], [], [], _WAIT_S)[0]:
-                    text = receive(process.stdout)
-                    if text:
-                        return text
+                write_message(process.stdin, request)
+                if select.select([process.stdout], [], [], _RESPONSE_TIMEOUT_S)[0]:
+                    response = read_message(process.stdout)
+                    if response:
+                        return response
             except BrokenPipeError:
                 pass
             self._process = None
-            if _end(process) != 0:  # an idle process ends with 0: ask another one
+            if _stop_worker(process) != 0:  # an idle worker exits with 0: retry with a new one
                 break
         raise StatusError("Forbidden", "the rules in CEL need too much time or memory")
 
-    def _running(self) -> subprocess.Popen[bytes]:
+    def _ensure_worker(self) -> subprocess.Popen[bytes]:
         if self._process is None:
             command = [sys.executable, "-m", _WORKER]
             pipe = subprocess.PIPE
             self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe)  # noqa: S603 - own code
-            weakref.finalize(self, _end, self._process)
+            weakref.finalize(self, _stop_worker, self._process)
         return self._process
 
 
-def _end(process: subprocess.Popen[bytes]) -> int:
-    """End a process, and return its exit code."""
+def _stop_worker(process: subprocess.Popen[bytes]) -> int:
+    """Wait briefly for the worker to exit, else kill it. Return its exit code."""
     try:
         return process.wait(timeout=0.1)
     except subprocess.TimeoutExpired:
@@ -86,5 +94,5 @@ def _end(process: subprocess.Popen[bytes]) -> int:
     finally:
         for stream in (process.stdin, process.stdout):
             if stream is not None:
-                with suppress(BrokenPipeError):  # it ended before it read a request
+                with suppress(BrokenPipeError):  # it exited before it read a request
                     stream.close()

@@ -1,20 +1,23 @@
-"""The types `Object` and `JSONPatch` in expressions that change objects.
+"""Supports the `Object{…}` and `JSONPatch{…}` literals of MutatingAdmissionPolicies.
 
-CEL's library has no types without a schema, so an expression is rewritten: `Object{spec: a}`
-becomes a map with the name of its type under a key that no field can have. To check the type of an
-expression, the outer values become calls of functions that return these types.
+The CEL library has no schemaless message types, so expressions are rewritten: `Object{spec: a}`
+becomes a map that has its type name under a key that no field can have. For type checking, the
+outer literals become calls of functions that return these types.
 """
 
 from __future__ import annotations
 
 import re
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
-Wanted = Literal["", "Object", "list(JSONPatch)"]
-"""The type that an expression must have, "" for any."""
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.metadata import JsonValue
+
+ResultType = Literal["", "Object", "list(JSONPatch)"]
+"""The type that an expression must evaluate to, or "" for any."""
 OBJECT: Final = "Object"
 PATCHES: Final = "list(JSONPatch)"
-_TYPE: Final = "="
+_TYPE_KEY: Final = "="
 _TOKEN: Final = re.compile(
     r'''(?P<text>[rR]"[^"]*"|[rR]'[^']*'|"""(?:\\.|[^\\])*?"""|\'\'\'(?:\\.|[^\\])*?\'\'\''''
     r"""|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|//[^\n]*)"""
@@ -25,47 +28,51 @@ _TOKEN: Final = re.compile(
 )
 
 
-def rewritten(expression: str, *, is_checked: bool = False) -> str:
-    """Return an expression without these types; `is_checked`: with functions for them."""
-    pieces, place = [], 0
+def rewrite_literals(expression: str, *, for_type_check: bool = False) -> str:
+    """Rewrite object literals to maps, or to typed function calls with `for_type_check`."""
+    pieces, position = [], 0
     open_types: list[bool] = []
     is_field = False
     for token in _TOKEN.finditer(expression):
-        found = token[0]
+        replacement = token[0]
         if name := token["type"]:
-            maker = name if is_checked and "." not in name else "dyn"
-            found = f'{maker}({{"{_TYPE}": dyn("{name}"), '
+            constructor = name if for_type_check and "." not in name else "dyn"
+            replacement = f'{constructor}({{"{_TYPE_KEY}": dyn("{name}"), '
             open_types.append(True)
             is_field = True
         elif token["name"] and is_field:
-            found, is_field = f'"{found.strip("`")}"', False
+            replacement, is_field = f'"{replacement.strip("`")}"', False
         elif mark := token["mark"]:
             if mark in "[({":
                 open_types.append(False)
             elif mark in "])}" and open_types and open_types.pop():
-                found = "})"
+                replacement = "})"
             is_field = mark == "," and bool(open_types) and open_types[-1]
-        pieces += [expression[place : token.start()], found]
-        place = token.end()
-    return "".join([*pieces, expression[place:]])
+        pieces += [expression[position : token.start()], replacement]
+        position = token.end()
+    return "".join([*pieces, expression[position:]])
 
 
-def untyped(value: Any, path: str) -> Any:  # noqa: ANN401 - any JSON
-    """Return a value without the names of types. Raises `TypeError` if one is not `path`.
+def strip_type_names(value: JsonValue, path: str) -> JsonValue:
+    """Remove the type names from an evaluated literal. Raises `TypeError` if one is wrong.
 
-    The type of the field `spec` is `Object.spec`, and that of its field `template` is
-    `Object.spec.template`, also in lists.
+    A type name must equal the literal's path: `Object.spec` for the field `spec`, and
+    `Object.spec.template` below it, also inside lists.
     """
     if isinstance(value, list):
-        return [untyped(one, path) for one in value]
+        return [strip_type_names(child, path) for child in value]
     if not isinstance(value, dict):
         return value
-    name = value.get(_TYPE)
+    name = value.get(_TYPE_KEY)
     if name is None:
-        return {key: untyped(one, path) for key, one in value.items()}
+        return {key: strip_type_names(child, path) for key, child in value.items()}
     if name != path:
         raise TypeError(
             f'type mismatch: unexpected type name "{name}", expected "{path}", which matches field '
             "name path from root Object type"
         )
-    return {key: untyped(one, f"{path}.{key}") for key, one in value.items() if key != _TYPE}
+    return {
+        key: strip_type_names(child, f"{path}.{key}")
+        for key, child in value.items()
+        if key != _TYPE_KEY
+    }

@@ -1,7 +1,4 @@
-"""What the server and the process that evaluates rules send each other.
-
-Each message has its length before it, as 4 bytes.
-"""
+"""The messages between the server and the CEL worker: MessagePack after a 4-byte length."""
 
 from __future__ import annotations
 
@@ -9,94 +6,93 @@ from typing import IO, Any, Final
 
 import msgspec
 
-from decube.parts.orchestrator.registry.cel.object_literals import Wanted
+from decube.parts.orchestrator.registry.cel.object_literals import ResultType
 
 _LENGTH_BYTES: Final = 4
-Outline = dict[str, dict[str, str]]
-"""The fields of structs with their types; see `type_outlines`."""
-ROOT: Final = "root"
-MOMENT: Final = 1
+TypeOutline = dict[str, dict[str, str]]
+"""Maps struct names to their fields' types; see `custom/type_outlines.py`."""
+ROOT_STRUCT: Final = "root"
+TIMESTAMP: Final = 1
 DURATION: Final = 2
 
 
-def time_of(kind: int, nanoseconds: int) -> msgspec.msgpack.Ext:
-    """Return a `MOMENT`, since 1970, or a `DURATION` for a value."""
-    return msgspec.msgpack.Ext(kind, str(nanoseconds).encode())
+def encode_time(code: int, nanoseconds: int) -> msgspec.msgpack.Ext:
+    """Encode a CEL `TIMESTAMP` (since 1970) or `DURATION` as a MessagePack extension."""
+    return msgspec.msgpack.Ext(code, str(nanoseconds).encode())
 
 
-class Rule(msgspec.Struct, frozen=True, array_like=True):
-    """An expression that must be true, and one for the message if it is not."""
+class CelRule(msgspec.Struct, frozen=True, array_like=True):
+    """The `rule` and `messageExpression` of an entry in `x-kubernetes-validations`."""
 
     expression: str
     message: str = ""
 
 
-class Subject(msgspec.Struct, frozen=True, array_like=True):
-    """A value with its rules. `old` is a list with the old value, empty if there is none."""
+class RuleTarget(msgspec.Struct, frozen=True, array_like=True):
+    """A value (`self`) with its rules. `old` holds `oldSelf`, or is empty if there is none."""
 
-    rules: tuple[Rule, ...]
+    rules: tuple[CelRule, ...]
     value: Any = None
     old: tuple[Any, ...] = ()
 
 
-class Request(msgspec.Struct, frozen=True, tag=True):
-    """Values to check. `is_new`: the expressions are only compiled."""
+class RuleRequest(msgspec.Struct, frozen=True, tag=True):
+    """Asks the worker to evaluate validation rules. It responds with the `RuleFailure`s."""
 
-    subjects: tuple[Subject, ...]
-    is_new: bool = False
+    targets: tuple[RuleTarget, ...]
+    compile_only: bool = False
 
 
-class Fault(msgspec.Struct, frozen=True, array_like=True):
-    """A rule that is broken or has an `error`. `place` has the numbers of subject and rule."""
+class RuleFailure(msgspec.Struct, frozen=True, array_like=True):
+    """A rule that is false or has an `error`. `position` indexes the target and its rule."""
 
-    place: tuple[int, int]
+    position: tuple[int, int]
     message: str = ""
     error: str = ""
 
 
-class Evaluation(msgspec.Struct, frozen=True, tag=True):
-    """Expressions about a request, whose values are the answer.
+class EvaluationRequest(msgspec.Struct, frozen=True, tag=True):
+    """Asks the worker to evaluate admission expressions. It responds with one `CelResult` each.
 
-    `data` has the variables. `variables` are further ones, each with its expression, that are in
-    the variable of this name. `is_new`: the expressions are only compiled. `wanted` is the type of
-    expressions that change an object.
+    `data` binds the top-level variables. `variables` are a policy's named expressions, available as
+    `variables.NAME`. `result_type` is set for mutations.
     """
 
     expressions: tuple[str, ...]
     data: dict[str, Any] = {}
     variables: tuple[tuple[str, str], ...] = ()
-    is_new: bool = False
-    wanted: Wanted = ""
+    compile_only: bool = False
+    result_type: ResultType = ""
 
 
-class TypeCheck(msgspec.Struct, frozen=True, tag=True):
-    """Expressions of a policy to compile with the types of the variables `object` and `params`."""
+class TypeCheckRequest(msgspec.Struct, frozen=True, tag=True):
+    """Asks the worker to type-check a policy against the types of `object` and `params`."""
 
     expressions: tuple[str, ...]
-    outlines: dict[str, Outline]
+    outlines: dict[str, TypeOutline]
 
 
-class Result(msgspec.Struct, frozen=True, array_like=True):
-    """The value of an expression, or why it has none."""
+class CelResult(msgspec.Struct, frozen=True, array_like=True):
+    """The value of an expression, or its error."""
 
     value: Any = None
     error: str = ""
 
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
-RESULTS: Final = msgspec.msgpack.Decoder(tuple[Result, ...])
-FAULTS: Final = msgspec.msgpack.Decoder(tuple[Fault, ...])
+RESULTS_DECODER: Final = msgspec.msgpack.Decoder(tuple[CelResult, ...])
+FAILURES_DECODER: Final = msgspec.msgpack.Decoder(tuple[RuleFailure, ...])
 
 
-def send(stream: IO[bytes], message: object) -> None:
-    """Write a message."""
-    text = _ENCODER.encode(message)
-    stream.write(len(text).to_bytes(_LENGTH_BYTES, "big") + text)
+def write_message(stream: IO[bytes], message: object) -> None:
+    """Write one length-prefixed message."""
+    payload = _ENCODER.encode(message)
+    stream.write(len(payload).to_bytes(_LENGTH_BYTES, "big") + payload)
     stream.flush()
 
 
-def receive(stream: IO[bytes]) -> bytes:
-    """Read a message, b"" at the end of the stream."""
+def read_message(stream: IO[bytes]) -> bytes:
+    """Read one length-prefixed message, or b"" at the end of the stream."""
     length = int.from_bytes(stream.read(_LENGTH_BYTES), "big")
-    text = stream.read(length)
-    return text if len(text) == length else b""
+    payload = stream.read(length)
+    return payload if len(payload) == length else b""

@@ -1,4 +1,4 @@
-"""Compiles expressions with the types of objects, to find wrong fields and operations."""
+"""Type-checks policy expressions against the types of objects, for `status.typeChecking`."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from google.protobuf.descriptor_pb2 import FieldDescriptorProto as Field
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 
-from decube.parts.orchestrator.registry.cel.environment import REQUEST, environment
-from decube.parts.orchestrator.registry.cel.protocol import ROOT, Result
+from decube.parts.orchestrator.registry.cel.environment import ADMISSION_VARIABLES, new_environment
+from decube.parts.orchestrator.registry.cel.protocol import ROOT_STRUCT, CelResult
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.registry.cel.protocol import Outline, TypeCheck
+    from decube.parts.orchestrator.registry.cel.protocol import TypeCheckRequest, TypeOutline
 
-_PLAIN: Final = {
+_SCALAR_TYPES: Final = {
     "string": Field.TYPE_STRING,
     "int": Field.TYPE_INT64,
     "float": Field.TYPE_DOUBLE,
@@ -30,77 +30,79 @@ _NOISE: Final = re.compile(
 )
 
 
-def type_faults(check: TypeCheck) -> Iterator[Result]:
-    """Return for each expression why it does not suit the types, in the words of Kubernetes."""
-    types: dict[str, cel.Type] = dict.fromkeys(REQUEST, cel.Type.DYN)
+def type_check(request: TypeCheckRequest) -> Iterator[CelResult]:
+    """Yield the type error of each expression in Kubernetes' words, or an empty result."""
+    types: dict[str, cel.Type] = dict.fromkeys(ADMISSION_VARIABLES, cel.Type.DYN)
     pool = DescriptorPool()
     source = FileDescriptorProto()
     struct_pb2.DESCRIPTOR.CopyToProto(source)
     pool.AddSerializedFile(source.SerializeToString())
-    for variable, outline in check.outlines.items():
-        pool.AddSerializedFile(_file(variable, outline).SerializeToString())
-    for variable, outline in check.outlines.items():
+    for variable, outline in request.outlines.items():
+        pool.AddSerializedFile(_proto_file(variable, outline).SerializeToString())
+    for variable, outline in request.outlines.items():
         names = {"object": ("object", "oldObject")}.get(variable, (variable,))
-        kind = cel.Type(f"{variable}.{_names(outline)[ROOT]}")
-        types.update(dict.fromkeys(names, kind))
-    found = environment(types, descriptor_pool=pool)
-    for expression in check.expressions:
+        cel_type = cel.Type(f"{variable}.{_message_names(outline)[ROOT_STRUCT]}")
+        types.update(dict.fromkeys(names, cel_type))
+    compiler = new_environment(types, descriptor_pool=pool)
+    for expression in request.expressions:
         try:
-            found.compile(expression)
+            compiler.compile(expression)
         except RuntimeError as error:
-            yield Result(error=_NOISE.sub("", str(error)))
+            yield CelResult(error=_NOISE.sub("", str(error)))
         else:
-            yield Result()
+            yield CelResult()
 
 
-def _names(outline: Outline) -> dict[str, str]:
-    """Return the messages of structs, whose own names can have any characters."""
-    return {name: f"Type{number}" for number, name in enumerate(outline)}
+def _message_names(outline: TypeOutline) -> dict[str, str]:
+    """Map struct names, which can contain any character, to valid protobuf message names."""
+    return {name: f"Type{index}" for index, name in enumerate(outline)}
 
 
-def _file(package: str, outline: Outline) -> FileDescriptorProto:
-    """Return the messages of an outline."""
-    names = _names(outline)
-    found = FileDescriptorProto(
+def _proto_file(package: str, outline: TypeOutline) -> FileDescriptorProto:
+    """Return a protobuf file with one message for each struct of an outline."""
+    names = _message_names(outline)
+    proto_file = FileDescriptorProto(
         name=f"{package}.proto",
         package=package,
         syntax="proto3",
         dependency=["google/protobuf/struct.proto"],
     )
     for struct, fields in outline.items():
-        message = found.message_type.add(name=names[struct])
-        for number, (name, kind) in enumerate(fields.items(), 1):
-            _add_field(message, (name, number), kind, (package, names))
-    return found
+        message = proto_file.message_type.add(name=names[struct])
+        for number, (name, field_type) in enumerate(fields.items(), 1):
+            _add_field(message, (name, number), field_type, (package, names))
+    return proto_file
 
 
 def _add_field(
     message: Any,  # noqa: ANN401 - a DescriptorProto
-    place: tuple[str, int],
-    kind: str,
-    known: tuple[str, dict[str, str]],
+    name_and_number: tuple[str, int],
+    field_type: str,
+    scope: tuple[str, dict[str, str]],
 ) -> None:
-    name, number = place
-    package, names = known
-    is_map, is_list = kind.startswith("map "), kind.startswith("[]")
-    single = kind.removeprefix("map ").removeprefix("[]")
+    name, number = name_and_number
+    package, names = scope
+    is_map, is_list = field_type.startswith("map "), field_type.startswith("[]")
+    element_type = field_type.removeprefix("map ").removeprefix("[]")
     label = Field.LABEL_REPEATED if is_map or is_list else Field.LABEL_OPTIONAL
     if is_map:
         # A map is a list of messages with a name that protobuf derives from that of the field.
-        title = "".join(part[:1].upper() + part[1:] for part in name.split("_")) + "Entry"
-        entry = message.nested_type.add(name=title)
+        entry_name = "".join(part[:1].upper() + part[1:] for part in name.split("_")) + "Entry"
+        entry = message.nested_type.add(name=entry_name)
         entry.options.map_entry = True
-        _add_field(entry, ("key", 1), "string", known)
-        _add_field(entry, ("value", 2), single, known)
-        own = f".{package}.{message.name}.{title}"
+        _add_field(entry, ("key", 1), "string", scope)
+        _add_field(entry, ("value", 2), element_type, scope)
+        type_name = f".{package}.{message.name}.{entry_name}"
         message.field.add(
-            name=name, number=number, label=label, type=Field.TYPE_MESSAGE, type_name=own
+            name=name, number=number, label=label, type=Field.TYPE_MESSAGE, type_name=type_name
         )
-    elif single in _PLAIN:
-        message.field.add(name=name, number=number, label=label, type=_PLAIN[single])
+    elif element_type in _SCALAR_TYPES:
+        message.field.add(name=name, number=number, label=label, type=_SCALAR_TYPES[element_type])
     else:
-        struct = single.removeprefix("struct ")
-        own = ".google.protobuf.Value" if struct == single else f".{package}.{names[struct]}"
+        struct = element_type.removeprefix("struct ")
+        type_name = (
+            ".google.protobuf.Value" if struct == element_type else f".{package}.{names[struct]}"
+        )
         message.field.add(
-            name=name, number=number, label=label, type=Field.TYPE_MESSAGE, type_name=own
+            name=name, number=number, label=label, type=Field.TYPE_MESSAGE, type_name=type_name
         )

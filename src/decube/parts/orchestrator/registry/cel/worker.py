@@ -1,8 +1,8 @@
-"""The process that evaluates rules in CEL.
+"""The worker process that evaluates CEL expressions.
 
-No static check finds all expressions that take too long or need too much memory. So they run in a
-process of their own, with a limit of processor time for each request and a limit of memory. The
-system ends the process beyond these, and the server starts another one.
+No static cost estimate catches every expensive expression. So they run in a separate process, with
+a limit on CPU time per request and on memory. The kernel kills the worker when it exceeds them, and
+the server starts a new one.
 """
 
 from __future__ import annotations
@@ -19,144 +19,165 @@ from cel_expr_python import cel
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from decube.parts.orchestrator.registry.cel.environment import REQUEST, compiled
-from decube.parts.orchestrator.registry.cel.object_literals import rewritten
+from decube.parts.orchestrator.registry.cel.environment import (
+    ADMISSION_VARIABLES,
+    compile_expression,
+)
+from decube.parts.orchestrator.registry.cel.object_literals import rewrite_literals
 from decube.parts.orchestrator.registry.cel.protocol import (
-    MOMENT,
-    Evaluation,
-    Fault,
-    Request,
-    Result,
-    TypeCheck,
-    receive,
-    send,
+    TIMESTAMP,
+    CelResult,
+    EvaluationRequest,
+    RuleFailure,
+    RuleRequest,
+    TypeCheckRequest,
+    read_message,
+    write_message,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.registry.cel.object_literals import Wanted
+    from decube.parts.orchestrator.registry.cel.object_literals import ResultType
 
-_PROCESSOR_S: Final = 1.0
+_CPU_TIME_S: Final = 1.0
 _MEMORY_BYTES: Final = 2 << 30
 _IDLE_S: Final = 60.0
-_OBJECT: Final = ("self", "oldSelf", "hasOldSelf")
+_RULE_VARIABLES: Final = ("self", "oldSelf", "hasOldSelf")
 _VARIABLE: Final = re.compile(r"\bvariables\s*\.\s*\??(\w+)")
 
 
 def main() -> None:
-    """Answer requests until the server ends, or has none for a while."""
+    """Serve requests until the server closes the pipe, or the worker has been idle for a minute."""
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
-    decoder = msgspec.msgpack.Decoder(Request | Evaluation | TypeCheck, ext_hook=_time)
-    requests, answers = sys.stdin.buffer, sys.stdout.buffer
-    while select.select([requests], [], [], _IDLE_S)[0] and (text := receive(requests)):
-        signal.setitimer(signal.ITIMER_PROF, _PROCESSOR_S)
-        found = tuple(_answer(decoder.decode(text)))
+    decoder = msgspec.msgpack.Decoder(
+        RuleRequest | EvaluationRequest | TypeCheckRequest, ext_hook=_decode_time
+    )
+    requests, responses = sys.stdin.buffer, sys.stdout.buffer
+    while select.select([requests], [], [], _IDLE_S)[0] and (payload := read_message(requests)):
+        signal.setitimer(signal.ITIMER_PROF, _CPU_TIME_S)
+        response = tuple(_handle(decoder.decode(payload)))
         signal.setitimer(signal.ITIMER_PROF, 0)
-        send(answers, found)
+        write_message(responses, response)
 
 
-def _answer(request: Request | Evaluation | TypeCheck) -> Iterator[Fault] | Iterator[Result]:
-    if isinstance(request, Evaluation):
-        return _results(request)
-    if isinstance(request, Request):
-        return _faults(request)
-    # Few policies are new, and protobuf needs memory.
-    from decube.parts.orchestrator.registry.cel.type_checker import type_faults  # noqa: PLC0415
+def _handle(
+    request: RuleRequest | EvaluationRequest | TypeCheckRequest,
+) -> Iterator[RuleFailure] | Iterator[CelResult]:
+    if isinstance(request, EvaluationRequest):
+        return _evaluate_expressions(request)
+    if isinstance(request, RuleRequest):
+        return _evaluate_rules(request)
+    # Imported lazily: type checks are rare, and protobuf takes memory.
+    from decube.parts.orchestrator.registry.cel.type_checker import type_check  # noqa: PLC0415
 
-    return type_faults(request)
-
-
-def _time(kind: int, data: memoryview) -> Timestamp | Duration:
-    """Return a time as CEL knows it."""
-    found = Timestamp() if kind == MOMENT else Duration()
-    found.FromNanoseconds(int(bytes(data)))
-    return found
+    return type_check(request)
 
 
-def _faults(request: Request) -> Iterator[Fault]:
-    for number, subject in enumerate(request.subjects):
-        old = subject.old[0] if subject.old else None
-        data = {"self": subject.value, "oldSelf": old, "hasOldSelf": bool(subject.old)}
-        for place, rule in enumerate(subject.rules):
+def _decode_time(code: int, data: memoryview) -> Timestamp | Duration:
+    """Decode a MessagePack extension to a CEL timestamp or duration."""
+    value = Timestamp() if code == TIMESTAMP else Duration()
+    value.FromNanoseconds(int(bytes(data)))
+    return value
+
+
+def _evaluate_rules(request: RuleRequest) -> Iterator[RuleFailure]:
+    for target_index, target in enumerate(request.targets):
+        old = target.old[0] if target.old else None
+        data = {"self": target.value, "oldSelf": old, "hasOldSelf": bool(target.old)}
+        for rule_index, rule in enumerate(target.rules):
             try:
-                found = compiled(rule.expression, _OBJECT)
-                message = compiled(rule.message, _OBJECT) if rule.message else None
-                if request.is_new:
+                program = compile_expression(rule.expression, _RULE_VARIABLES)
+                message = (
+                    compile_expression(rule.message, _RULE_VARIABLES) if rule.message else None
+                )
+                if request.compile_only:
                     continue
-                result = found.eval(data=data)
+                result = program.eval(data=data)
             except RuntimeError as error:
-                yield Fault((number, place), error=str(error))
+                yield RuleFailure((target_index, rule_index), error=str(error))
                 continue
             if result.type() == cel.Type.ERROR:
-                yield Fault((number, place), error=str(result.plain_value()))
+                yield RuleFailure((target_index, rule_index), error=str(result.plain_value()))
             elif result.plain_value() is not True:
-                text = message.eval(data=data).plain_value() if message else ""
-                yield Fault((number, place), text if isinstance(text, str) else "")
+                detail = message.eval(data=data).plain_value() if message else ""
+                yield RuleFailure(
+                    (target_index, rule_index), detail if isinstance(detail, str) else ""
+                )
 
 
-def _results(evaluation: Evaluation) -> Iterator[Result]:
-    if evaluation.is_new:
-        wanted = evaluation.wanted
-        yield from (_compilation(expression, wanted) for expression in evaluation.expressions)
+def _evaluate_expressions(request: EvaluationRequest) -> Iterator[CelResult]:
+    if request.compile_only:
+        result_type = request.result_type
+        yield from (_compile(expression, result_type) for expression in request.expressions)
         return
     values: dict[str, Any] = {}
-    data, failures = {**evaluation.data, "variables": values}, {}
-    for name, expression in _used(evaluation):
-        value, error = _value(expression, data)
+    data, failures = {**request.data, "variables": values}, {}
+    for name, expression in _referenced_variables(request):
+        value, error = _evaluate(expression, data)
         if error:
             failures[name] = error
         else:
             values[name] = value
-    for expression in evaluation.expressions:
-        text = rewritten(expression) if evaluation.wanted else expression
-        value, error = _value(text, data)
+    for expression in request.expressions:
+        source = rewrite_literals(expression) if request.result_type else expression
+        value, error = _evaluate(source, data)
         # A variable without a value is missing, which matters only if the expression reads it.
-        causes = [failures[name] for name in _VARIABLE.findall(expression) if name in failures]
-        yield Result(error=(causes or [error])[0]) if error else Result(_plain(value))
+        variable_errors = [
+            failures[name] for name in _VARIABLE.findall(expression) if name in failures
+        ]
+        yield (
+            CelResult(error=(variable_errors or [error])[0])
+            if error
+            else CelResult(_to_json(value))
+        )
 
 
-def _used(evaluation: Evaluation) -> list[tuple[str, str]]:
-    """Return the variables that expressions need. Each can use those before it."""
-    wanted = {name for text in evaluation.expressions for name in _VARIABLE.findall(text)}
-    found = []
-    for name, expression in reversed(evaluation.variables):
-        if name in wanted:
-            wanted.update(_VARIABLE.findall(expression))
-            found.append((name, expression))
-    return found[::-1]
+def _referenced_variables(request: EvaluationRequest) -> list[tuple[str, str]]:
+    """Return the policy variables that the expressions use, directly or through other variables."""
+    referenced = {name for source in request.expressions for name in _VARIABLE.findall(source)}
+    variables = []
+    for name, expression in reversed(request.variables):
+        if name in referenced:
+            referenced.update(_VARIABLE.findall(expression))
+            variables.append((name, expression))
+    return variables[::-1]
 
 
-def _compilation(expression: str, wanted: Wanted) -> Result:
-    """Return why an expression cannot be compiled, or does not have the type that is wanted."""
-    text = rewritten(expression, is_checked=True) if wanted else expression
+def _compile(expression: str, result_type: ResultType) -> CelResult:
+    """Compile an expression and check its result type. The result holds only an error, if any."""
+    source = rewrite_literals(expression, for_type_check=True) if result_type else expression
     try:
-        kind = str(compiled(text, REQUEST, has_types=bool(wanted)).return_type())
+        cel_type = str(
+            compile_expression(
+                source, ADMISSION_VARIABLES, has_types=bool(result_type)
+            ).return_type()
+        )
     except RuntimeError as error:
-        return Result(error=f"compilation failed: {error}")
-    found = re.sub(r"[A-Z]{3,}(?=[<>,]|$)", lambda one: one[0].lower(), kind)
-    found = found.replace("<", "(").replace(">", ")")
-    if wanted and found != wanted:
-        return Result(error=f"must evaluate to {wanted} but got {found}")
-    return Result()
+        return CelResult(error=f"compilation failed: {error}")
+    actual = re.sub(r"[A-Z]{3,}(?=[<>,]|$)", lambda match: match[0].lower(), cel_type)
+    actual = actual.replace("<", "(").replace(">", ")")
+    if result_type and actual != result_type:
+        return CelResult(error=f"must evaluate to {result_type} but got {actual}")
+    return CelResult()
 
 
-def _value(expression: str, data: dict[str, Any]) -> tuple[Any, str]:
-    """Return the value of an expression, or its error."""
+def _evaluate(expression: str, data: dict[str, Any]) -> tuple[Any, str]:
+    """Return the value of an expression and "", or None and its error."""
     try:
-        found = compiled(expression, REQUEST).eval(data=data)
-        value = found.plain_value()
+        result = compile_expression(expression, ADMISSION_VARIABLES).eval(data=data)
+        value = result.plain_value()
     except RuntimeError as error:
         return None, str(error)
-    return (None, str(value)) if found.type() == cel.Type.ERROR else (value, "")
+    return (None, str(value)) if result.type() == cel.Type.ERROR else (value, "")
 
 
-def _plain(value: Any) -> Any:  # noqa: ANN401 - any value of CEL
-    """Return a value as JSON has it."""
+def _to_json(value: Any) -> Any:  # noqa: ANN401 - any value of CEL
+    """Convert a CEL value to JSON types."""
     if isinstance(value, dict):
-        return {str(name): _plain(one) for name, one in value.items()}
+        return {str(name): _to_json(child) for name, child in value.items()}
     if isinstance(value, list):
-        return [_plain(one) for one in value]
+        return [_to_json(child) for child in value]
     return value if value is None or isinstance(value, (str, int, float, bool)) else str(value)
 
 

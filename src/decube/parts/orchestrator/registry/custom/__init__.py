@@ -1,1 +1,1 @@
-"""Kinds that users define with CustomResourceDefinitions."""
+"""Custom resources: the kinds that CustomResourceDefinitions define, and their schemas."""

@@ -14,8 +14,11 @@ from decube.kit.offload import HUGE
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.model.schema.values import WrongType
 from decube.parts.orchestrator.registry.custom.schema.string_formats import program_size
-from decube.parts.orchestrator.registry.custom.schema.structural import Schema, read_object
-from decube.parts.orchestrator.registry.patches.managed.shapes import WHOLE, Shape, shape_of
+from decube.parts.orchestrator.registry.custom.schema.structural import (
+    StructuralSchema,
+    prune_and_default_object,
+)
+from decube.parts.orchestrator.registry.patches.managed.shapes import ATOMIC, Shape, shape_of
 from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
 
 if TYPE_CHECKING:
@@ -43,9 +46,9 @@ class CompiledSchema:
         self._schema_json = schema_json
 
     @cached_property
-    def root(self) -> Schema:
+    def root(self) -> StructuralSchema:
         """The structural schema of the whole object."""
-        return Schema(msgspec.json.decode(self._schema_json))
+        return StructuralSchema(msgspec.json.decode(self._schema_json))
 
     @cached_property
     def cost(self) -> int:
@@ -58,7 +61,7 @@ class CompiledSchema:
     @cached_property
     def object_type(self) -> ObjectType:
         """The type with which `managedFields` are tracked."""
-        implicit = {"apiVersion": WHOLE, "kind": WHOLE, "metadata": shape_of(META)}
+        implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": shape_of(META)}
         shape = self.root.shape
         return ObjectType(
             Shape(lambda: {**shape.fields, **implicit}, shape.items), {"metadata": {}}
@@ -75,10 +78,10 @@ class CompiledSchema:
 
     def prune_and_default(self, item: Object, unknown: UnknownFields) -> Object:
         """Return an object without unknown fields and with its defaults. Raises `WrongType`."""
-        return read_object({"metadata": {}, **item}, self.root, unknown)
+        return prune_and_default_object({"metadata": {}, **item}, self.root, unknown)
 
 
-def cost_of(schema: Schema) -> int:
+def cost_of(schema: StructuralSchema) -> int:
     """Return the cost of the most expensive value in a schema, relative to a plain value.
 
     `anyOf`, patterns and defaults multiply the work, so a small object can be expensive.
@@ -86,7 +89,7 @@ def cost_of(schema: Schema) -> int:
     default_bytes = sum(len(child.default_json) for child in schema.defaulted_fields.values())
     default_bytes += len(schema.default_json)
     own_cost = default_bytes / _DEFAULT_BYTES_PER_VALUE + _validation_cost(schema.source)
-    return max(1 + int(own_cost), *map(cost_of, schema.parts), 1)
+    return max(1 + int(own_cost), *map(cost_of, schema.children), 1)
 
 
 def _validation_cost(schema: Object, *, is_subschema: bool = False) -> float:

@@ -1,4 +1,4 @@
-"""The kinds of all stored CustomResourceDefinitions."""
+"""Turns the established CustomResourceDefinitions into served kinds."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ if TYPE_CHECKING:
 _VERBS: Final = (
     "delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"
 )  # fmt: skip
-_PART_VERBS: Final = ("get", "patch", "update")
-_LATE_S: Final = 1.0
+_SUBRESOURCE_VERBS: Final = ("get", "patch", "update")
+_WAIT_S_MAX: Final = 1.0
 _VERSION: Final = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
-_STAGES: Final = {None: 2, "beta": 1, "alpha": 0}
+_STABILITY: Final = {None: 2, "beta": 1, "alpha": 0}
 _log = structlog.get_logger("decube.kubernetes")
 
 
@@ -55,7 +55,7 @@ class _Subresources(msgspec.Struct):
     scale: ScalePaths | None = None
 
 
-class _Field(msgspec.Struct):
+class _SelectableField(msgspec.Struct):
     path: str = msgspec.field(name="jsonPath")
 
 
@@ -68,7 +68,7 @@ class _Version(msgspec.Struct, rename="camel"):
     schema: _Validation | None = None
     subresources: _Subresources = msgspec.field(default_factory=_Subresources)
     additional_printer_columns: tuple[PrinterColumn, ...] = ()
-    selectable_fields: tuple[_Field, ...] = ()
+    selectable_fields: tuple[_SelectableField, ...] = ()
 
 
 class _Conversion(msgspec.Struct, frozen=True):
@@ -106,112 +106,128 @@ class _Definition(msgspec.Struct):
 _DECODER: Final = msgspec.json.Decoder(_Definition)
 
 
-class Definitions:
-    """Follows the definitions in a cache. Each is read again only when it has changed."""
+class CustomKinds:
+    """The kinds of the CRDs in a watch cache. A CRD is parsed again only after it changes."""
 
     def __init__(self, cache: Cache[Any]) -> None:
         self.cache = cache
         self._changes = -1
         self._kinds: Sequence[ResourceKind] = ()
-        self._read: dict[bytes, tuple[Revision, tuple[ResourceKind, ...]]] = {}
+        self._parsed: dict[bytes, tuple[Revision, tuple[ResourceKind, ...]]] = {}
 
     async def wait_until(self, revision: Revision) -> None:
-        """Return when the definitions up to a revision are known."""
+        """Wait up to a second for the cache to reach a revision."""
         # Some releases of etcd report their progress only every 10 minutes.
         with suppress(TimeoutError):
-            async with asyncio.timeout(_LATE_S):
+            async with asyncio.timeout(_WAIT_S_MAX):
                 await self.cache.wait_until_loaded()
                 await self.cache.wait_until(revision)
 
     def kinds(self) -> Sequence[ResourceKind]:
-        """Return all kinds, those of preferred versions first."""
+        """Return the served custom kinds, the preferred version of each group first."""
         if self._changes != self.cache.changes:
             self._changes = self.cache.changes
-            before, self._read = self._read, {}
+            previous, self._parsed = self._parsed, {}
             for entry in self.cache.entries():
                 key, revision = entry.row.key, entry.row.mod_revision
-                known = before.get(key)
-                if known is None or known[0] != revision:
-                    known = revision, tuple(_kinds_of(entry.row))
-                self._read[key] = known
-            found = (kind for _, kinds in self._read.values() for kind in kinds)
+                parsed = previous.get(key)
+                if parsed is None or parsed[0] != revision:
+                    parsed = revision, tuple(_kinds_of(entry.row))
+                self._parsed[key] = parsed
+            all_kinds = (kind for _, kinds in self._parsed.values() for kind in kinds)
             self._kinds = tuple(
-                sorted(found, key=lambda kind: (kind.group, _rank(kind.version), kind.resource))
+                sorted(
+                    all_kinds,
+                    key=lambda kind: (kind.group, _version_priority(kind.version), kind.resource),
+                )
             )
         return self._kinds
 
 
-def _rank(version: str) -> tuple[Any, ...]:
-    """Return the place of a version: stable ones first, then the newer ones."""
-    found = _VERSION.fullmatch(version)
-    if found is None:
+def _version_priority(version: str) -> tuple[Any, ...]:
+    """Return a sort key by `CompareKubeAwareVersionStrings`: GA before beta, newer before older."""
+    match = _VERSION.fullmatch(version)
+    if match is None:
         return 1, version
-    major, stage, minor = found.groups()
-    return 0, -_STAGES[stage], -int(major), -int(minor or 0)
+    major, stage, minor = match.groups()
+    return 0, -_STABILITY[stage], -int(major), -int(minor or 0)
 
 
 def _kinds_of(row: KeyValue) -> Iterator[ResourceKind]:
-    """Return a kind for each served version of an established definition."""
+    """Yield a kind for each served version, if the CRD is `Established`."""
     try:
-        found = _DECODER.decode(row.value)
+        definition = _DECODER.decode(row.value)
     except msgspec.DecodeError as error:
         _log.warning("a definition cannot be read", key=row.key.decode(), error=str(error))
         return
-    conditions = {one.type: one.status for one in found.status.conditions or ()}
-    names = found.status.accepted_names
+    conditions = {
+        condition.type: condition.status for condition in definition.status.conditions or ()
+    }
+    names = definition.status.accepted_names
     if conditions.get("Established") != "True" or not names.plural:
         return
-    for version in found.spec.versions:
+    for version in definition.spec.versions:
         if version.served:
-            api_version = f"{found.spec.group}/{version.name}"
+            api_version = f"{definition.spec.group}/{version.name}"
             yield ResourceKind(
-                group=found.spec.group,
+                group=definition.spec.group,
                 version=version.name,
                 resource=names.plural,
                 kind=names.kind,
-                is_namespaced=found.spec.scope == "Namespaced",
+                is_namespaced=definition.spec.scope == "Namespaced",
                 verbs=_VERBS,
                 short_names=names.short_names,
                 categories=names.categories,
-                subresources=dict(_parts(version, names.kind, api_version)),
+                subresources=dict(_subresources(version, names.kind, api_version)),
                 singular=names.singular,
                 list_kind=names.list_kind,
-                custom=_type_of(found, version, api_version),
+                custom=_custom_type(definition, version, api_version),
             )
 
 
-def _parts(version: _Version, kind: str, api_version: str) -> Iterator[tuple[str, Subresource]]:
+def _subresources(
+    version: _Version, kind: str, api_version: str
+) -> Iterator[tuple[str, Subresource]]:
     if version.subresources.status is not None:
-        yield "status", Subresource("status", kind, api_version, _PART_VERBS)
+        yield "status", Subresource("status", kind, api_version, _SUBRESOURCE_VERBS)
     if version.subresources.scale is not None:
-        yield "scale", Subresource("scale", "Scale", "autoscaling/v1", _PART_VERBS)
+        yield "scale", Subresource("scale", "Scale", "autoscaling/v1", _SUBRESOURCE_VERBS)
 
 
-def _newer(spec: _Spec, version: _Version) -> str:
-    """Return the best version that can replace a deprecated one, "" if there is none."""
-    usable = [one.name for one in spec.versions if one.served and not one.deprecated]
-    best = min(usable, key=_rank, default="")
-    return best if best and _rank(best) < _rank(version.name) else ""
+def _replacement_version(spec: _Spec, version: _Version) -> str:
+    """Return the version to recommend instead of a deprecated one, or ""."""
+    usable = [
+        candidate.name
+        for candidate in spec.versions
+        if candidate.served and not candidate.deprecated
+    ]
+    best = min(usable, key=_version_priority, default="")
+    return best if best and _version_priority(best) < _version_priority(version.name) else ""
 
 
-def _type_of(found: _Definition, version: _Version, api_version: str) -> CustomType:
+def _custom_type(definition: _Definition, version: _Version, api_version: str) -> CustomType:
     warning = ""
     if version.deprecated:
-        kind = found.status.accepted_names.kind
+        kind = definition.status.accepted_names.kind
         warning = version.deprecation_warning or f"{api_version} {kind} is deprecated"
-        newer = _newer(found.spec, version)
+        newer = _replacement_version(definition.spec, version)
         if newer and not version.deprecation_warning:
-            warning += f"; use {found.spec.group}/{newer} {kind}"
-    schema, webhook = version.schema or _Validation(), found.spec.conversion.webhook
-    stored = next((one.name for one in found.spec.versions if one.storage), version.name)
+            warning += f"; use {definition.spec.group}/{newer} {kind}"
+    schema, webhook = version.schema or _Validation(), definition.spec.conversion.webhook
+    storage_version = next(
+        (candidate.name for candidate in definition.spec.versions if candidate.storage),
+        version.name,
+    )
     return CustomType(
-        definition=found.metadata.name,
+        definition=definition.metadata.name,
         schema_json=schema.schema,
         has_status=version.subresources.status is not None,
         scale=version.subresources.scale,
         columns=version.additional_printer_columns,
-        selectable_fields=tuple(one.path.removeprefix(".") for one in version.selectable_fields),
-        is_terminating=bool(found.metadata.deletion_timestamp),
-        conversion=None if webhook is None else ConversionWebhook(stored, webhook),
+        selectable_fields=tuple(
+            field.path.removeprefix(".") for field in version.selectable_fields
+        ),
+        is_terminating=bool(definition.metadata.deletion_timestamp),
+        conversion=None if webhook is None else ConversionWebhook(storage_version, webhook),
         deprecation_warning=warning,
     )

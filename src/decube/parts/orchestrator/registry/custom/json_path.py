@@ -1,4 +1,4 @@
-r"""The part of JSONPath that definitions use, for columns and scales.
+r"""The subset of JSONPath that CRDs use for printer columns and the `scale` subresource.
 
 .spec.replicas      .metadata.annotations.example\.com/owner      .spec.ports[0].name
 .status.conditions[?(@.type=="Ready")].status                      .spec.hosts[*]
@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
+
+    from decube.parts.orchestrator.model.metadata import JsonValue
 
     Step = Callable[[Any], Iterable[Any]]
 
@@ -38,57 +40,57 @@ _OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 
 
 @lru_cache(_PATHS_MAX)
-def parse_path(text: str) -> tuple[Step, ...]:
-    """Read a path. Raises `ValueError` for one that is invalid or too complex."""
-    if len(text) > _CHARACTERS_MAX:
+def parse_path(path: str) -> tuple[Step, ...]:
+    """Parse a JSONPath into steps. Raises `ValueError` if it is invalid or too long."""
+    if len(path) > _CHARACTERS_MAX:
         raise ValueError(f"it has more than {_CHARACTERS_MAX} characters")
     steps: list[Step] = []
-    place = 1 if text in (".", "") or text.startswith(".[") else 0
-    while place < len(text):
-        found = _TOKEN.match(text, place)
-        if found is None:
-            raise ValueError(f"unrecognized characters at {place + 1}: {text[place:]}")
-        steps.append(_step(found))
-        place = found.end()
+    position = 1 if path in (".", "") or path.startswith(".[") else 0
+    while position < len(path):
+        match = _TOKEN.match(path, position)
+        if match is None:
+            raise ValueError(f"unrecognized characters at {position + 1}: {path[position:]}")
+        steps.append(_step(match))
+        position = match.end()
     return tuple(steps)
 
 
-def find_values(item: Any, text: str) -> list[Any]:  # noqa: ANN401 - any JSON
-    """Return the values at a path. Raises `ValueError` for a wrong path."""
-    found = [item]
-    for step in parse_path(text):
-        found = [value for one in found for value in step(one)]
-    return found
+def find_values(item: JsonValue, path: str) -> list[Any]:
+    """Return all values that a JSONPath selects. Raises `ValueError` for an invalid path."""
+    values = [item]
+    for step in parse_path(path):
+        values = [value for parent in values for value in step(parent)]
+    return values
 
 
-def _step(found: re.Match[str]) -> Step:
-    if found["field"]:
-        return _condition(found)
-    number = found["number"]
+def _step(match: re.Match[str]) -> Step:
+    if match["field"]:
+        return _filter_step(match)
+    number = match["number"]
     if number == "*":
         return lambda value: value.values() if isinstance(value, dict) else _items(value)
     if number is not None:
-        place = int(number)
-        return lambda value: _items(value)[place : place + 1 or None]
-    name = re.sub(r"\\(.)", r"\1", found["name"] or found["quoted"])
+        index = int(number)
+        return lambda value: _items(value)[index : index + 1 or None]
+    name = re.sub(r"\\(.)", r"\1", match["name"] or match["quoted"])
     return lambda value: (value[name],) if isinstance(value, dict) and name in value else ()
 
 
-def _items(value: Any) -> list[Any]:  # noqa: ANN401 - any JSON
+def _items(value: JsonValue) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _condition(found: re.Match[str]) -> Step:
-    field, text = found["field"], found["value"]
-    if text is None:
-        return lambda value: [one for one in _items(value) if find_values(one, field)]
-    wanted = re.sub(r"\\(.)", r"\1", text[1:-1]) if text[0] in "'\"" else json.loads(text)
-    compare = _OPERATORS[found["operator"]]
+def _filter_step(match: re.Match[str]) -> Step:
+    field, literal = match["field"], match["value"]
+    if literal is None:
+        return lambda value: [element for element in _items(value) if find_values(element, field)]
+    operand = re.sub(r"\\(.)", r"\1", literal[1:-1]) if literal[0] in "'\"" else json.loads(literal)
+    compare = _OPERATORS[match["operator"]]
 
-    def matches(item: Any) -> bool:  # noqa: ANN401 - any JSON
+    def matches(item: JsonValue) -> bool:
         try:
-            return any(compare(value, wanted) for value in find_values(item, field))
+            return any(compare(value, operand) for value in find_values(item, field))
         except TypeError:
             return False
 
-    return lambda value: [one for one in _items(value) if matches(one)]
+    return lambda value: [element for element in _items(value) if matches(element)]

@@ -1,8 +1,7 @@
-"""Outlines of types, by which the process for rules finds expressions with wrong fields.
+"""Describes the type of a kind in a compact form, against which the CEL worker type-checks.
 
-An outline has the fields of all structs that an object can contain, each with its type. This is
-`string`, `int`, `float`, `bool`, `any`, or the name of a struct after `struct `. A list has `[]`
-before it, and a map with names `map `.
+An outline maps each struct that an object can contain to the types of its fields: `string`, `int`,
+`float`, `bool`, `any` or `struct NAME`. The prefix `[]` makes a list, and `map ` a map.
 """
 
 from __future__ import annotations
@@ -11,77 +10,85 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.schema.types import META, fields_of, type_of
-from decube.parts.orchestrator.registry.cel.protocol import ROOT
+from decube.parts.orchestrator.registry.cel.protocol import ROOT_STRUCT
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.cel.protocol import Outline
-    from decube.parts.orchestrator.registry.custom.schema.structural import Schema
+    from decube.parts.orchestrator.registry.cel.protocol import TypeOutline
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 _ANY: Final = "any"
-_FIELD: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
-_PLAIN: Final = {
+_IDENTIFIER: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
+_SCALAR_TYPES: Final = {
     "string": "string", "int32": "int", "int64": "int", "integer": "int", "float64": "float",
     "number": "float", "bool": "bool", "boolean": "bool",
 }  # fmt: skip
 
 
-def outline_of(kind: ResourceKind) -> Outline:
-    """Return the outline of a kind, whose objects are the struct `ROOT`."""
-    found: Outline = {}
+def outline_of(kind: ResourceKind) -> TypeOutline:
+    """Return the outline of a kind. The object itself is the struct `ROOT_STRUCT`."""
+    outline: TypeOutline = {}
     if kind.custom is None:
-        _add_built_in(type_of(kind.api_version, kind.kind), ROOT, found)
-        return found
-    _add_built_in(META, META, found)
-    _add_custom(compiled_schema(kind.custom).root, ROOT, found)
-    identity = {"apiVersion": "string", "kind": "string", "metadata": f"struct {META}"}
-    found[ROOT] = {**found[ROOT], **identity}
-    return found
+        _add_built_in(type_of(kind.api_version, kind.kind), ROOT_STRUCT, outline)
+        return outline
+    _add_built_in(META, META, outline)
+    _add_custom(compiled_schema(kind.custom).root, ROOT_STRUCT, outline)
+    type_and_metadata = {"apiVersion": "string", "kind": "string", "metadata": f"struct {META}"}
+    outline[ROOT_STRUCT] = {**outline[ROOT_STRUCT], **type_and_metadata}
+    return outline
 
 
-def _add_built_in(struct: str, name: str, found: Outline) -> None:
-    """Add a struct of the schema, and those in it."""
+def _add_built_in(struct: str, name: str, outline: TypeOutline) -> None:
+    """Add a built-in struct and, recursively, the structs in its fields."""
     fields = {name: field.type for name, field in fields_of(struct).items()}
-    found[name] = {
-        field: _built_in(one) for field, one in fields.items() if _FIELD.fullmatch(field)
+    outline[name] = {
+        field: _built_in_type(field_type)
+        for field, field_type in fields.items()
+        if _IDENTIFIER.fullmatch(field)
     }
-    for one in fields.values():
-        inner = one.removeprefix("[]").removeprefix("map ")
-        if "/" in inner and " " not in inner and inner not in found:
-            _add_built_in(inner, inner, found)
+    for field_type in fields.values():
+        element_type = field_type.removeprefix("[]").removeprefix("map ")
+        if "/" in element_type and " " not in element_type and element_type not in outline:
+            _add_built_in(element_type, element_type, outline)
 
 
-def _built_in(kind: str) -> str:
-    for start in ("[]", "map "):
-        if kind.startswith(start):
-            return start + _single(kind.removeprefix(start))
-    return _single(kind)
+def _built_in_type(type_name: str) -> str:
+    for prefix in ("[]", "map "):
+        if type_name.startswith(prefix):
+            return prefix + _element_type(type_name.removeprefix(prefix))
+    return _element_type(type_name)
 
 
-def _single(kind: str) -> str:
-    is_struct = "/" in kind and " " not in kind and not kind.startswith("[]")
-    return f"struct {kind}" if is_struct else _PLAIN.get(kind, _ANY)
+def _element_type(type_name: str) -> str:
+    is_struct = "/" in type_name and " " not in type_name and not type_name.startswith("[]")
+    return f"struct {type_name}" if is_struct else _SCALAR_TYPES.get(type_name, _ANY)
 
 
-def _add_custom(schema: Schema, name: str, found: Outline) -> str:
-    """Add a schema with named fields, and return its type."""
+def _add_custom(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
+    """Add a schema with `properties` as a struct, and return its type."""
     fields = schema.fields
-    if name != ROOT and (schema.keeps_unknown or not all(map(_FIELD.fullmatch, fields))):
+    if name != ROOT_STRUCT and (
+        schema.preserves_unknown or not all(map(_IDENTIFIER.fullmatch, fields))
+    ):
         return _ANY
-    found[name] = {
-        field: _custom(one, f"{name}.{field}", found)
-        for field, one in fields.items()
-        if _FIELD.fullmatch(field)
+    outline[name] = {
+        field: _custom_type(child, f"{name}.{field}", outline)
+        for field, child in fields.items()
+        if _IDENTIFIER.fullmatch(field)
     }
     return f"struct {name}"
 
 
-def _custom(schema: Schema, name: str, found: Outline) -> str:
+def _custom_type(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
     if schema.fields:
-        return _add_custom(schema, name, found)
-    for start, inner in (("[]", schema.items), ("map ", schema.entries)):
-        if inner is not None:
-            one = _custom(inner, name, found)
-            return start + (_ANY if one.startswith(("[]", "map ")) else one)
-    return _ANY if schema.source.get("format") else _PLAIN.get(schema.source.get("type", ""), _ANY)
+        return _add_custom(schema, name, outline)
+    for prefix, child in (("[]", schema.items), ("map ", schema.entries)):
+        if child is not None:
+            element_type = _custom_type(child, name, outline)
+            return prefix + (_ANY if element_type.startswith(("[]", "map ")) else element_type)
+    return (
+        _ANY
+        if schema.source.get("format")
+        else _SCALAR_TYPES.get(schema.source.get("type", ""), _ANY)
+    )

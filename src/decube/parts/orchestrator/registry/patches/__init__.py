@@ -1,1 +1,1 @@
-"""The forms in which clients send changes of an object."""
+"""The patch formats: JSON patch, JSON merge patch, strategic merge patch and server-side apply."""

@@ -1,8 +1,8 @@
-"""JSON patches (RFC 6902): a list of operations on paths."""
+"""JSON patch (RFC 6902), with limits on the size of the result."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -16,15 +16,18 @@ from decube.kit.document_limits import (
 from decube.kit.json_documents import check_limits, count_values
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.metadata import JsonValue
+
 _OPERATIONS_MAX: Final = 10_000
 
 
-class UnequalValue(ValueError):
-    """The value of a `test` is another one."""
+class PatchTestFailed(ValueError):
+    """A `test` operation found a different value."""
 
 
-def apply_json_patch(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any JSON
-    """Return the patched value. Raises `StatusError`."""
+def apply_json_patch(value: JsonValue, operations: JsonValue) -> JsonValue:
+    """Return a value with a JSON patch applied. Raises `StatusError`."""
     if not isinstance(operations, list):
         raise bad_request("a JSON patch is a list of operations")
     if len(operations) > _OPERATIONS_MAX:
@@ -34,10 +37,10 @@ def apply_json_patch(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any 
             f"{len(operations)}",
         )
     # Operations modify both in place, and a patch is applied again after a conflict.
-    document, copies = [_copy(value)], _Copies()
+    document, budget = [_copy(value)], _CopyBudget()
     try:
         for operation in _copy(operations):
-            _apply(document, operation, copies)
+            _apply_operation(document, operation, budget)
         check_limits(msgspec.json.encode(document[0]))
     except TooLarge as error:
         raise StatusError("RequestEntityTooLarge", f"the result is too large: {error}") from error
@@ -49,18 +52,18 @@ def apply_json_patch(value: Any, operations: Any) -> Any:  # noqa: ANN401 - any 
     return document[0]
 
 
-def _copy(value: Any) -> Any:  # noqa: ANN401 - any JSON
+def _copy(value: JsonValue) -> JsonValue:
     return msgspec.json.decode(msgspec.json.encode(value))
 
 
-class _Copies:
-    """Limits the sum of all copies: each can double the document."""
+class _CopyBudget:
+    """Limits the total size of `copy` operations, each of which can double the document."""
 
     def __init__(self) -> None:
         self._bytes = self._values = 0
 
-    def copy(self, value: Any) -> Any:  # noqa: ANN401 - any JSON
-        """Return a copy. Raises `TooLarge`."""
+    def copy(self, value: JsonValue) -> JsonValue:
+        """Return a deep copy of a value. Raises `TooLarge` if the budget is used up."""
         encoded = msgspec.json.encode(value)
         self._bytes += len(encoded)
         if self._bytes > EXPANSION_BYTES_MAX:
@@ -71,65 +74,65 @@ class _Copies:
         return msgspec.json.decode(encoded)
 
 
-def _apply(document: list[Any], operation: dict[str, Any], copies: _Copies) -> None:
-    path = _path(operation["path"])
+def _apply_operation(document: list[Any], operation: dict[str, Any], budget: _CopyBudget) -> None:
+    path = _parse_pointer(operation["path"])
     match operation["op"]:
         case "add":
             _add(document, path, operation["value"])
         case "remove":
             _remove(document, path)
         case "replace":
-            parent, name = _find(document, path)
+            parent, name = _resolve_parent(document, path)
             if not isinstance(parent, dict):  # Kubernetes also replaces a missing field
-                _item(parent, name)
+                _child(parent, name)
             parent[name] = operation["value"]
         case "move":
-            _add(document, path, _remove(document, _path(operation["from"])))
+            _add(document, path, _remove(document, _parse_pointer(operation["from"])))
         case "copy":
-            parent, name = _find(document, _path(operation["from"]))
-            _add(document, path, copies.copy(_item(parent, name)))
+            parent, name = _resolve_parent(document, _parse_pointer(operation["from"]))
+            _add(document, path, budget.copy(_child(parent, name)))
         case "test":
-            parent, name = _find(document, path)
-            if _item(parent, name) != operation["value"]:
-                raise UnequalValue(f"testing path {operation['path']} value failed")
+            parent, name = _resolve_parent(document, path)
+            if _child(parent, name) != operation["value"]:
+                raise PatchTestFailed(f"testing path {operation['path']} value failed")
         case other:
             raise ValueError(f"Unexpected kind: {other}")
 
 
-def _path(text: str) -> list[str]:
-    """Return the steps of a pointer, below a list that has the document."""
-    if text and not text.startswith("/"):
-        raise ValueError(f'the path "{text}" does not start with /')
-    return ["0", *(part.replace("~1", "/").replace("~0", "~") for part in text.split("/")[1:])]
+def _parse_pointer(pointer: str) -> list[str]:
+    """Split a JSON pointer. It starts at a one-element list, so the root can be replaced too."""
+    if pointer and not pointer.startswith("/"):
+        raise ValueError(f'the path "{pointer}" does not start with /')
+    return ["0", *(part.replace("~1", "/").replace("~0", "~") for part in pointer.split("/")[1:])]
 
 
-def _find(document: Any, path: list[str]) -> tuple[Any, Any]:  # noqa: ANN401 - any JSON
-    """Return the object or list that has the last step, and the step as its key."""
+def _resolve_parent(document: JsonValue, path: list[str]) -> tuple[Any, Any]:
+    """Return the container that holds the target of a path, and the target's key or index."""
     value = document
     for step in path[:-1]:
-        value = _item(value, _key(value, step))
+        value = _child(value, _key(value, step))
     return value, _key(value, path[-1])
 
 
-def _key(value: Any, step: str) -> Any:  # noqa: ANN401
+def _key(value: JsonValue, step: str) -> JsonValue:
     if isinstance(value, list):
         if step == "-":
             return len(value)
         if not step.isdecimal() or not step.isascii():
-            raise ValueError(f"{step} is not a place in a list")
+            raise ValueError(f"{step} is not an index of a list")
         return int(step)
     return step
 
 
-def _item(value: Any, key: Any) -> Any:  # noqa: ANN401
+def _child(value: JsonValue, key: JsonValue) -> JsonValue:
     try:
         return value[key]
     except (KeyError, IndexError, TypeError):
         raise ValueError(f"missing value: unable to find key {key}") from None
 
 
-def _add(document: list[Any], path: list[str], value: Any) -> None:  # noqa: ANN401
-    parent, key = _find(document, path)
+def _add(document: list[Any], path: list[str], value: JsonValue) -> None:
+    parent, key = _resolve_parent(document, path)
     if isinstance(parent, list) and parent is not document:
         if key > len(parent):
             raise ValueError(f"unable to access invalid index: {key}")
@@ -138,8 +141,8 @@ def _add(document: list[Any], path: list[str], value: Any) -> None:  # noqa: ANN
         parent[key] = value
 
 
-def _remove(document: list[Any], path: list[str]) -> Any:  # noqa: ANN401
-    parent, key = _find(document, path)
-    removed = _item(parent, key)
+def _remove(document: list[Any], path: list[str]) -> JsonValue:
+    parent, key = _resolve_parent(document, path)
+    removed = _child(parent, key)
     del parent[key]
     return removed

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.metadata import JsonValue
 
 
-def apply_merge_patch(value: Any, patch: Any) -> Any:  # noqa: ANN401 - any JSON
-    """Return the patched value."""
+def apply_merge_patch(value: JsonValue, patch: JsonValue) -> JsonValue:
+    """Return a value with a JSON merge patch applied. The arguments are not modified."""
     if not isinstance(patch, dict):
         return patch
     merged = dict(value) if isinstance(value, dict) else {}

@@ -1,12 +1,12 @@
-"""Strategic merge patches: merge patches that also merge lists, by a key that the type declares.
+"""Strategic merge patch: a merge patch that also merges lists, by their `patchMergeKey`.
 
     containers: [{name: a, image: 1}, {name: b}]
     patch       containers: [{name: a, image: 2}]            -> a has image 2, b stays
     patch       containers: [{name: b, $patch: delete}]      -> only a stays
 
-A patch can also contain, for a field `ports`, `$setElementOrder/ports` with the keys of all items
-in their order, and `$deleteFromPrimitiveList/finalizers` with texts to remove. `$retainKeys` names
-the fields that stay, and `$patch: replace` replaces an object or a list.
+The directives are `$setElementOrder/FIELD` for the order of a list,
+`$deleteFromPrimitiveList/FIELD` for strings to remove, `$retainKeys` for the fields to keep, and
+`$patch` to replace or delete an object or list.
 """
 
 from __future__ import annotations
@@ -22,20 +22,23 @@ from decube.parts.orchestrator.model.schema.types import fields_of
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
+    from decube.parts.orchestrator.model.metadata import JsonValue
     from decube.parts.orchestrator.model.schema.types import Field
 
 _DIRECTIVE: Final = "$patch"
-_RETAIN: Final = "$retainKeys"
-_ORDER: Final = "$setElementOrder/"
-_REMOVE: Final = "$deleteFromPrimitiveList/"
+_RETAIN_KEYS: Final = "$retainKeys"
+_SET_ORDER: Final = "$setElementOrder/"
+_DELETE_FROM_LIST: Final = "$deleteFromPrimitiveList/"
 _FREE_REPEATS: Final = 3
-"""A port can be there once for each protocol."""
+"""A patch may repeat a merge key legitimately: a port number occurs once per protocol."""
 _REPEATED_BYTES_MAX: Final = 512 * 1024
 _encode = msgspec.json.Encoder(order="sorted").encode
 
 
-def apply_strategic_merge_patch(value: Any, patch: dict[str, Any], struct: str) -> dict[str, Any]:  # noqa: ANN401
-    """Return the patched value of a struct. Raises `StatusError`."""
+def apply_strategic_merge_patch(
+    value: JsonValue, patch: dict[str, Any], struct: str
+) -> dict[str, Any]:
+    """Return a value of the schema type `struct` with a patch applied. Raises `StatusError`."""
     directive = patch.get(_DIRECTIVE, "merge")
     if directive not in ("merge", "replace", "delete"):
         raise bad_request(f"Unknown patch type found: {directive}")
@@ -43,32 +46,34 @@ def apply_strategic_merge_patch(value: Any, patch: dict[str, Any], struct: str) 
         return {} if directive == "delete" else _without_directives(patch)
     fields = _fields(struct)
     merged = dict(value) if isinstance(value, dict) else {}
-    if (retained := patch.get(_RETAIN)) is not None:
-        kept = _identities(retained, _RETAIN)
+    if (retained := patch.get(_RETAIN_KEYS)) is not None:
+        kept = _hashable_set(retained, _RETAIN_KEYS)
         merged = {name: item for name, item in merged.items() if name in kept}
     for name, removed in patch.items():
-        if name.startswith(_REMOVE):
-            field, gone = name.removeprefix(_REMOVE), _identities(removed, name)
+        if name.startswith(_DELETE_FROM_LIST):
+            field, gone = name.removeprefix(_DELETE_FROM_LIST), _hashable_set(removed, name)
             items = _as_list(merged.get(field))
-            merged[field] = [item for item in items if _identity(item) not in gone]
+            merged[field] = [item for item in items if _hashable(item) not in gone]
     for name, change in patch.items():
         if name.startswith("$"):
             continue
         if change is None:
             merged.pop(name, None)
         else:
-            # Without an order, the one of the patch counts.
-            order = patch.get(f"{_ORDER}{name}", change)
+            # Without `$setElementOrder`, the order in the patch applies.
+            order = patch.get(f"{_SET_ORDER}{name}", change)
             merged[name] = _patch_field(merged.get(name), change, fields.get(name), order)
-    _sort_others(merged, patch, fields)
+    _reorder_unpatched_lists(merged, patch, fields)
     return merged
 
 
-def _sort_others(merged: dict[str, Any], patch: dict[str, Any], fields: dict[str, Field]) -> None:
-    """Sort the lists of which a patch has only the order."""
+def _reorder_unpatched_lists(
+    merged: dict[str, Any], patch: dict[str, Any], fields: dict[str, Field]
+) -> None:
+    """Apply `$setElementOrder` to the lists that the patch does not otherwise mention."""
     for name, order in patch.items():
-        field = name.removeprefix(_ORDER)
-        if name.startswith(_ORDER) and field not in patch and _as_list(merged.get(field)):
+        field = name.removeprefix(_SET_ORDER)
+        if name.startswith(_SET_ORDER) and field not in patch and _as_list(merged.get(field)):
             key = fields[field].patch_merge_key if field in fields else ""
             merged[field] = _ordered(merged[field], merged[field], order, key)
 
@@ -78,34 +83,36 @@ def _fields(struct: str) -> dict[str, Field]:
     return fields_of(struct) if is_struct else {}
 
 
-def _patch_field(value: Any, change: Any, field: Field | None, order: Any) -> Any:  # noqa: ANN401
-    kind = field.type if field is not None else ""
+def _patch_field(
+    value: JsonValue, change: JsonValue, field: Field | None, order: JsonValue
+) -> JsonValue:
+    field_type = field.type if field is not None else ""
     if isinstance(change, dict):
-        return apply_strategic_merge_patch(value, change, kind.removeprefix("map "))
+        return apply_strategic_merge_patch(value, change, field_type.removeprefix("map "))
     if not isinstance(change, list) or field is None or "merge" not in field.patch_strategy:
         return change
     present = _as_list(value)
     if not field.patch_merge_key:
-        known = set(map(_identity, present))
-        merged = [*present, *(item for item in change if _identity(item) not in known)]
+        existing = set(map(_hashable, present))
+        merged = [*present, *(item for item in change if _hashable(item) not in existing)]
         return _ordered(merged, present, order, "")
-    merged = _merge_items(present, change, field.patch_merge_key, kind.removeprefix("[]"))
+    merged = _merge_items(present, change, field.patch_merge_key, field_type.removeprefix("[]"))
     return _ordered(merged, present, order, field.patch_merge_key)
 
 
 def _merge_items(present: list[Any], change: list[Any], key: str, struct: str) -> list[Any]:
-    """Merge the items of lists that have the same value of a key."""
+    """Merge two lists of objects by their merge key."""
     if any(item == {_DIRECTIVE: "replace"} for item in change):
         return [_without_directives(item) for item in change if item != {_DIRECTIVE: "replace"}]
     merged = dict(enumerate(present))
     positions: defaultdict[Hashable, list[int]] = defaultdict(list)
     for position, item in merged.items():
         positions[_key_of(item, key)].append(position)
-    repeats = _Repeats()
+    repeats = _RepeatBudget()
     for position, item in enumerate(change, len(present)):
         if not isinstance(item, dict) or key not in item:
             raise bad_request(f"map: {item} does not contain declared merge key: {key}")
-        identity = _identity(item[key])
+        identity = _hashable(item[key])
         if item.get(_DIRECTIVE) == "delete":
             for deleted in positions.pop(identity, ()):
                 del merged[deleted]
@@ -118,35 +125,37 @@ def _merge_items(present: list[Any], change: list[Any], key: str, struct: str) -
     return list(merged.values())
 
 
-class _Repeats:
-    """Limits the work for a patch that names one item again and again, as each merge copies it."""
+class _RepeatBudget:
+    """Limits the work for a patch that repeats one merge key, since each merge copies the item."""
 
     def __init__(self) -> None:
         self._counts: Counter[Hashable] = Counter()
         self._bytes = 0
 
     def count(self, identity: Hashable, item: object) -> None:
-        """Count a merge into an item. Raises `StatusError`."""
+        """Count one merge into an item. Raises `StatusError` if the budget is used up."""
         self._counts[identity] += 1
         if self._counts[identity] > _FREE_REPEATS:
             self._bytes += len(_encode(item))
             if self._bytes > _REPEATED_BYTES_MAX:
-                text = "the patch repeats a merge key too often: name each item once"
-                raise StatusError("RequestEntityTooLarge", text)
+                message = "the patch repeats a merge key too often: name each item once"
+                raise StatusError("RequestEntityTooLarge", message)
 
 
-def _ordered(merged: list[Any], present: list[Any], order: Any, key: str) -> list[Any]:  # noqa: ANN401
-    """Sort items as the client wants. Those that it does not name stay near their neighbours."""
+def _ordered(merged: list[Any], present: list[Any], order: JsonValue, key: str) -> list[Any]:
+    """Sort items by `order`. Items that it does not name stay near their former neighbours."""
     if not isinstance(order, list):
         return merged
-    wanted, before = _first_positions(order, key), _first_positions(present, key)
+    requested, original = _first_positions(order, key), _first_positions(present, key)
     keyed = [(_key_of(item, key), item) for item in merged]
-    named = deque(sorted((pair for pair in keyed if pair[0] in wanted), key=lambda p: wanted[p[0]]))
+    named = deque(
+        sorted((pair for pair in keyed if pair[0] in requested), key=lambda p: requested[p[0]])
+    )
     ordered = []
     for identity, item in keyed:
-        if identity not in wanted:
-            position = before.get(identity, len(present))
-            while named and before.get(named[0][0], -1) <= position:
+        if identity not in requested:
+            position = original.get(identity, len(present))
+            while named and original.get(named[0][0], -1) <= position:
                 ordered.append(named.popleft()[1])
             ordered.append(item)
     return [*ordered, *(item for _, item in named)]
@@ -157,28 +166,28 @@ def _first_positions(items: list[Any], key: str) -> dict[Hashable, int]:
 
 
 def _key_of(item: object, key: str) -> Hashable:
-    return _identity(item.get(key) if key and isinstance(item, dict) else item)
+    return _hashable(item.get(key) if key and isinstance(item, dict) else item)
 
 
-def _identity(value: object) -> Hashable:
-    """Return what equal values have in common.
+def _hashable(value: object) -> Hashable:
+    """Return a hashable key that is equal for equal JSON values.
 
-    Not the number itself: a client can choose numbers whose hashes collide.
+    Numbers are encoded, because a client could choose numbers whose hashes collide.
     """
     return value if isinstance(value, str) else _encode(value)
 
 
-def _identities(values: object, directive: str) -> set[Hashable]:
+def _hashable_set(values: object, directive: str) -> set[Hashable]:
     if not isinstance(values, list):
         raise bad_request(f"the value of {directive} is a list")
-    return set(map(_identity, values))
+    return set(map(_hashable, values))
 
 
 def _as_list(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _without_directives(value: Any) -> Any:  # noqa: ANN401 - any JSON
+def _without_directives(value: JsonValue) -> JsonValue:
     if isinstance(value, dict):
         return {
             name: _without_directives(item)

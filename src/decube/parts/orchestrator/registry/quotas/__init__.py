@@ -1,1 +1,1 @@
-"""ResourceQuotas: what all objects of a namespace use together."""
+"""ResourceQuota: the usage of objects, and its enforcement when they are written."""

@@ -1,9 +1,8 @@
-"""Charges the quotas of a namespace for an object, in the transaction that writes it.
+"""Enforces ResourceQuotas: adds an object's usage in the transaction that writes the object.
 
-An update costs what the object uses more than before. What it gives back, a controller counts.
-
-The transaction requires that the quotas are as they were, so two servers never use the same rest.
-On one server, such writes in a namespace with quotas wait for each other.
+An update is charged only for its increase; the quota controller accounts for decreases. The
+transaction requires each quota to be unchanged, so two servers cannot both use the remainder.
+Within one server, the writes to a namespace with quotas are serialized.
 """
 
 from __future__ import annotations
@@ -21,6 +20,7 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     SERVICES,
 )
+from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     add_resources,
@@ -30,7 +30,11 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     subtract_resources,
 )
-from decube.parts.orchestrator.registry.quotas.evaluator import concerned, matches_scopes, usage_of
+from decube.parts.orchestrator.registry.quotas.evaluator import (
+    matches_scopes,
+    matching_resources,
+    usage_of,
+)
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
@@ -45,42 +49,46 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import PodSpec, ResourceQuota
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 
-_FREE: Final = nullcontext(NO_EXTRA_OPERATIONS)
+_NO_CHARGE: Final = nullcontext(NO_EXTRA_OPERATIONS)
 _QUOTAS: Final = (RESOURCE_QUOTAS,)
 
 
-class Charging:
-    """Charges quotas. Without `known` there are none."""
+class QuotaEnforcer:
+    """Checks writes against quotas, like the ResourceQuota admission plugin."""
 
-    def __init__(self, known: Listers | None, clock: Clock) -> None:
-        self._known = known
+    def __init__(self, listers: Listers | None, clock: Clock) -> None:
+        self._listers = listers
         self._clock = clock
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def charge(
-        self, kind: ResourceKind, item: Object, before: Object | None = None
+        self, kind: ResourceKind, item: Object, old: Object | None = None
     ) -> AbstractAsyncContextManager[ExtraOperations]:
-        """Return what the transaction must do besides. Raises `Refused`."""
+        """Enter around a write, to get the updates of `status.used` for its transaction.
+
+        Raises a 403 `StatusError` if a quota would be exceeded.
+        """
         if (
-            self._known is None
+            self._listers is None
             or not kind.is_namespaced
-            or self._known.is_without(_QUOTAS)
-            or (before is not None and not _can_cost(kind, item, before))
+            or self._listers.is_certainly_empty(_QUOTAS)
+            or (old is not None and not _can_increase_usage(kind, item, old))
         ):
-            return _FREE
-        return self._charge(self._known, kind, item, before)
+            return _NO_CHARGE
+        return self._charge(self._listers, kind, item, old)
 
     @asynccontextmanager
     async def _charge(
-        self, known: Listers, kind: ResourceKind, item: Object, before: Object | None
+        self, listers: Listers, kind: ResourceKind, item: Object, old: Object | None
     ) -> AsyncIterator[ExtraOperations]:
         namespace = item["metadata"].get("namespace", "")
-        if not await known.all(RESOURCE_QUOTAS, namespace):
+        if not await listers.all(RESOURCE_QUOTAS, namespace):
             yield NO_EXTRA_OPERATIONS
             return
         lock = self._locks.setdefault(namespace, asyncio.Lock())
@@ -88,86 +96,86 @@ class Charging:
             # The last readable version of a quota cannot be charged: its revision is outdated.
             quotas = [
                 quota
-                for quota in await known.all(RESOURCE_QUOTAS, namespace)
-                if not known.is_unreadable(RESOURCE_QUOTAS, *_place(quota))
+                for quota in await listers.all(RESOURCE_QUOTAS, namespace)
+                if not listers.is_unreadable(RESOURCE_QUOTAS, *key_of(quota))
             ]
             weight = await weight_of(kind, item) if kind in (PODS, SERVICES) else 0
-            yield await offload(weight, self._charges, kind, item, before, quotas)
+            yield await offload(weight, self._quota_updates, kind, item, old, quotas)
 
-    def _charges(
-        self, kind: ResourceKind, item: Object, before: Object | None, quotas: list[Object]
+    def _quota_updates(
+        self, kind: ResourceKind, item: Object, old: Object | None, quotas: list[ResourceQuota]
     ) -> ExtraOperations:
         now = self._clock.now()
         usage = usage_of(kind, item, now)
-        more = usage if before is None else subtract_resources(usage, usage_of(kind, before, now))
-        changed = []
+        increase = usage if old is None else subtract_resources(usage, usage_of(kind, old, now))
+        changed: list[ResourceQuota] = []
         for quota in quotas:
             if not matches_scopes(quota, kind, item):
                 continue
-            was_counted = before is not None and matches_scopes(quota, kind, before)
-            needed = more if was_counted else usage
-            if needed and (used := _used(quota, kind, item, needed)):
+            was_counted = old is not None and matches_scopes(quota, kind, old)
+            needed = increase if was_counted else usage
+            if needed and (used := _new_usage(quota, kind, item, needed)):
                 changed.append(
                     {**quota, "status": {**quota["status"], "used": format_resources(used)}}
                 )
-        places = [(one, RESOURCE_QUOTAS.key(*_place(one))) for one in changed]
+        keyed = [(quota, RESOURCE_QUOTAS.key(*key_of(quota))) for quota in changed]
         return ExtraOperations(
             tuple(
-                revision_equals(key, int(one["metadata"]["resourceVersion"])) for one, key in places
+                revision_equals(key, int(quota["metadata"]["resourceVersion"]))
+                for quota, key in keyed
             ),
-            tuple(Put(key, encode(RESOURCE_QUOTAS, one)) for one, key in places),
+            tuple(Put(key, encode(RESOURCE_QUOTAS, quota)) for quota, key in keyed),
         )
 
 
-def _can_cost(kind: ResourceKind, item: Object, before: Object) -> bool:
-    """Return whether an update can need more of a quota."""
+def _can_increase_usage(kind: ResourceKind, item: Object, old: Object) -> bool:
+    """Return whether an update can increase an object's quota usage."""
     if kind in (PERSISTENT_VOLUME_CLAIMS, SERVICES):
-        return bool(item["spec"] != before["spec"])
-    return kind is PODS and _size(item["spec"]) != _size(before["spec"])
+        return bool(item["spec"] != old["spec"])
+    return kind is PODS and _charged_fields(item["spec"]) != _charged_fields(old["spec"])
 
 
-def _size(spec: Object) -> tuple[ResourceList, ResourceList, bool]:
-    """Return what quotas count of a pod that has not ended."""
+def _charged_fields(spec: PodSpec) -> tuple[ResourceList, ResourceList, bool]:
+    """Return the parts of a pod spec on which its usage and scopes depend."""
     requests, limits = pod_requests(spec), pod_limits(spec)
     return requests, limits, "activeDeadlineSeconds" in spec
 
 
-def _place(item: Object) -> tuple[str, str]:
-    return item["metadata"]["namespace"], item["metadata"]["name"]
-
-
-def _used(
-    quota: Object, kind: ResourceKind, item: Object, usage: ResourceList
+def _new_usage(
+    quota: ResourceQuota, kind: ResourceKind, item: Object, usage: ResourceList
 ) -> ResourceList | None:
-    """Return what is used with an object; None if it needs nothing more. Raises `Refused`."""
+    """Return a quota's `status.used` plus an object's usage, or None if that changes nothing.
+
+    Raises `StatusError` if the quota would be exceeded.
+    """
     status = quota.get("status", {})
     hard, used = status.get("hard", {}), parse_resources(status.get("used"))
-    names = concerned(kind, hard, usage)
-    about, title = item["metadata"]["name"], quota["metadata"]["name"]
-    if kind is PODS and (fault := _missing(item["spec"], names)):
-        raise forbidden(kind, about, f"failed quota: {title}: must specify {fault}")
+    names = matching_resources(kind, hard, usage)
+    object_name, quota_name = item["metadata"]["name"], quota["metadata"]["name"]
+    if kind is PODS and (missing := _missing_constraints(item["spec"], names)):
+        raise forbidden(kind, object_name, f"failed quota: {quota_name}: must specify {missing}")
     if not used.keys() >= set(names):
-        text = f"status unknown for quota: {title}, resources: {','.join(names)}"
-        raise forbidden(kind, about, text)
+        message = f"status unknown for quota: {quota_name}, resources: {','.join(names)}"
+        raise forbidden(kind, object_name, message)
     requested = {name: usage[name] for name in names if name in usage and usage[name].nano}
     if not requested:
         return None
     total, limited = add_resources(used, requested), parse_resources(hard)
     if exceeded := [name for name in requested if total[name].nano > limited[name].nano]:
-        parts = ("requested", requested), ("used", used), ("limited", limited)
-        shown = (
-            f"{part}: {','.join(f'{name}={amounts[name]}' for name in exceeded)}"
-            for part, amounts in parts
+        sections = ("requested", requested), ("used", used), ("limited", limited)
+        details = (
+            f"{label}: {','.join(f'{name}={amounts[name]}' for name in exceeded)}"
+            for label, amounts in sections
         )
-        raise forbidden(kind, about, f"exceeded quota: {title}, {', '.join(shown)}")
+        raise forbidden(kind, object_name, f"exceeded quota: {quota_name}, {', '.join(details)}")
     return total
 
 
-def _missing(spec: Object, names: list[str]) -> str:
-    """Return which containers must say what they need, because a quota counts that."""
+def _missing_constraints(spec: PodSpec, names: list[str]) -> str:
+    """Name the containers without a request or limit that the quota tracks, like `Constraints`."""
     if spec.get("resources"):
         return ""
-    found: list[str] = []
+    missing: list[str] = []
     for name in names:
         side, _, resource = name.rpartition(".")
         if resource not in ("cpu", "memory"):
@@ -178,5 +186,5 @@ def _missing(spec: Object, names: list[str]) -> str:
             if resource not in container.get("resources", {}).get(side or "requests", {})
         )
         if containers:
-            found.append(f"{name} for: {','.join(containers)}")
-    return "; ".join(found)
+            missing.append(f"{name} for: {','.join(containers)}")
+    return "; ".join(missing)

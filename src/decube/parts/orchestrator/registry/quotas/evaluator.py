@@ -1,16 +1,16 @@
-"""What an object uses of a quota, and which quotas count it.
+"""Computes the quota usage of an object and matches quota scopes, like `quota.Evaluator`.
 
-`count/RESOURCE` counts all objects of a kind. A pod that has ended uses nothing else, and a
-record of the flat API nothing at all.
+`count/RESOURCE` counts every object of a kind. A terminal pod uses nothing else, and a record of
+DeCube's REST API nothing at all.
 """
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES
-from decube.parts.orchestrator.model.pods import is_record
+from decube.parts.orchestrator.model.pods import is_record, is_terminal
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
@@ -24,128 +24,147 @@ from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from decube.parts.orchestrator.model.api import (
+        PersistentVolumeClaim,
+        PersistentVolumeClaimSpec,
+        Pod,
+        PodAffinityTerm,
+        PodSpec,
+        ResourceQuota,
+        ScopedResourceSelectorRequirement,
+        Service,
+        ServiceSpec,
+    )
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import AnyObject
 
-ONE: Final = parse_quantity("1")
-_NONE: Final = Quantity(0)
-_OLD_NAMES: Final = frozenset(
+_ONE: Final = parse_quantity("1")
+_ZERO: Final = Quantity(0)
+_LEGACY_COUNTS: Final = frozenset(
     {"configmaps", "replicationcontrollers", "resourcequotas", "secrets", "services"}
 )
-"""Kinds that are also counted by their names alone."""
-_COMPUTED: Final = ("cpu", "memory", "ephemeral-storage")
-_OF_PODS: Final = frozenset(
-    {"pods", "count/pods", *_COMPUTED}
-    | {f"{side}.{name}" for side in ("requests", "limits") for name in _COMPUTED}
+"""Kinds that quotas also count by their plain resource name, without `count/`."""
+_COMPUTE_RESOURCES: Final = ("cpu", "memory", "ephemeral-storage")
+_POD_RESOURCES: Final = frozenset(
+    {"pods", "count/pods", *_COMPUTE_RESOURCES}
+    | {f"{side}.{name}" for side in ("requests", "limits") for name in _COMPUTE_RESOURCES}
 )
-_ENDED: Final = ("Failed", "Succeeded")
+
+_BEST_EFFORT: Final = "BestEffort"
 
 
 def object_count_usage(kind: ResourceKind) -> ResourceList:
-    """Return what each object of a kind uses."""
-    counts = {f"count/{kind.group_resource}": ONE}
-    return {**counts, kind.group_resource: ONE} if kind.group_resource in _OLD_NAMES else counts
+    """Return the object counts, such as `count/secrets`, that each object of a kind uses."""
+    counts = {f"count/{kind.group_resource}": _ONE}
+    if kind.group_resource in _LEGACY_COUNTS:
+        counts[kind.group_resource] = _ONE
+    return counts
 
 
-def usage_of(kind: ResourceKind, item: Object, now: datetime) -> ResourceList:
-    """Return all that an object uses."""
-    found = object_count_usage(kind)
+def usage_of(kind: ResourceKind, item: AnyObject, now: datetime) -> ResourceList:
+    """Return the quota usage of an object, like `Evaluator.Usage`."""
+    counts = object_count_usage(kind)
     if kind is PODS:
-        return {} if is_record(item) else found | _usage_of_pod(item, now)
+        pod = cast("Pod", item)
+        return {} if is_record(pod) else counts | _pod_usage(pod, now)
     if kind is SERVICES:
-        return found | _usage_of_service(item["spec"])
+        return counts | _service_usage(cast("Service", item)["spec"])
     if kind is PERSISTENT_VOLUME_CLAIMS:
-        size = parse_resources(item["spec"].get("resources", {}).get("requests")).get(
-            "storage", _NONE
-        )
-        of_all = {"persistentvolumeclaims": ONE, "requests.storage": size}
-        name = item["spec"].get("storageClassName")
-        of_class = {
-            f"{name}.storageclass.storage.k8s.io/{key}": amount
-            for key, amount in (of_all.items() if name else ())
-        }
-        return found | of_all | of_class
-    return found
+        return counts | _claim_usage(cast("PersistentVolumeClaim", item)["spec"])
+    return counts
 
 
-def concerned(kind: ResourceKind, hard: dict[str, str], usage: ResourceList) -> list[str]:
-    """Return the names in a quota that an object of a kind can use."""
+def matching_resources(kind: ResourceKind, hard: dict[str, str], usage: ResourceList) -> list[str]:
+    """Return the names in `hard` that a kind can consume, like `Evaluator.MatchingResources`."""
     if kind is not PODS:
         return sorted(hard.keys() & usage.keys())
     return sorted(
         name
         for name in hard
-        if name in _OF_PODS
+        if name in _POD_RESOURCES
         or name.startswith("hugepages-")
         or (name.startswith("requests.") and name != "requests.storage")
     )
 
 
-def _usage_of_service(spec: Object) -> ResourceList:
-    kind, ports = spec.get("type"), spec.get("ports", [])
+def _claim_usage(spec: PersistentVolumeClaimSpec) -> ResourceList:
+    size = parse_resources(spec.get("resources", {}).get("requests")).get("storage", _ZERO)
+    usage = {"persistentvolumeclaims": _ONE, "requests.storage": size}
+    if class_name := spec.get("storageClassName"):
+        prefix = f"{class_name}.storageclass.storage.k8s.io/"
+        usage |= {prefix + name: amount for name, amount in usage.items()}
+    return usage
+
+
+def _service_usage(spec: ServiceSpec) -> ResourceList:
+    service_type, ports = spec.get("type"), spec.get("ports", [])
     if spec.get("allocateLoadBalancerNodePorts") is False:
         ports = [port for port in ports if port.get("nodePort")]
-    has_ports = kind in ("NodePort", "LoadBalancer")
+    has_ports = service_type in ("NodePort", "LoadBalancer")
     return {
-        "services.nodeports": parse_quantity(str(len(ports))) if has_ports else _NONE,
-        "services.loadbalancers": ONE if kind == "LoadBalancer" else _NONE,
+        "services.nodeports": parse_quantity(str(len(ports))) if has_ports else _ZERO,
+        "services.loadbalancers": _ONE if service_type == "LoadBalancer" else _ZERO,
     }
 
 
-def _usage_of_pod(pod: Object, now: datetime) -> ResourceList:
+def _pod_usage(pod: Pod, now: datetime) -> ResourceList:
     metadata, spec = pod["metadata"], pod["spec"]
-    if pod.get("status", {}).get("phase") in _ENDED:
+    if is_terminal(pod):
         return {}
-    if end := metadata.get("deletionTimestamp"):
+    if deadline := metadata.get("deletionTimestamp"):
         grace = timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
-        if now > datetime.fromisoformat(end) + grace:
+        if now > datetime.fromisoformat(deadline) + grace:
             return {}
-    found: ResourceList = {"pods": ONE}
+    usage: ResourceList = {"pods": _ONE}
     for name, amount in pod_requests(spec).items():
-        found[f"requests.{name}"] = amount
-        if name in _COMPUTED or name.startswith("hugepages-"):
-            found[name] = amount
+        usage[f"requests.{name}"] = amount
+        if name in _COMPUTE_RESOURCES or name.startswith("hugepages-"):
+            usage[name] = amount
     for name, amount in pod_limits(spec).items():
-        if name in _COMPUTED:
-            found[f"limits.{name}"] = amount
-    return found
+        if name in _COMPUTE_RESOURCES:
+            usage[f"limits.{name}"] = amount
+    return usage
 
 
-# MERGED Which pods and claims a quota with scopes counts.
-
-_BEST_EFFORT: Final = "BestEffort"
-
-
-def matches_scopes(quota: Object, kind: ResourceKind, item: Object) -> bool:
-    """Return whether an object matches all scopes of a quota."""
+def matches_scopes(quota: ResourceQuota, kind: ResourceKind, item: AnyObject) -> bool:
+    """Return whether an object matches all `scopes` and the `scopeSelector` of a quota."""
     spec = quota["spec"]
-    conditions = [{"scopeName": name, "operator": "Exists"} for name in spec.get("scopes", ())]
-    conditions += spec.get("scopeSelector", {}).get("matchExpressions", ())
-    return all(_matches(condition, kind, item["spec"]) for condition in conditions)
+    requirements: list[ScopedResourceSelectorRequirement] = [
+        {"scopeName": name, "operator": "Exists"} for name in spec.get("scopes", ())
+    ]
+    requirements += spec.get("scopeSelector", {}).get("matchExpressions", ())
+    return all(_matches_scope(requirement, kind, item) for requirement in requirements)
 
 
-def _matches(condition: Object, kind: ResourceKind, spec: Object) -> bool:
-    scope = condition["scopeName"]
+def _matches_scope(
+    requirement: ScopedResourceSelectorRequirement, kind: ResourceKind, item: AnyObject
+) -> bool:
+    scope = requirement["scopeName"]
     if kind is PERSISTENT_VOLUME_CLAIMS and scope == "VolumeAttributesClass":
-        return _selects(condition, spec.get("volumeAttributesClassName", ""))
+        claim = cast("PersistentVolumeClaim", item)
+        return _matches_name(requirement, claim["spec"].get("volumeAttributesClassName", ""))
     if kind is not PODS:
         return False
+    spec = cast("Pod", item)["spec"]
     if scope == "PriorityClass":
-        return _selects(condition, spec.get("priorityClassName", ""))
+        return _matches_name(requirement, spec.get("priorityClassName", ""))
     if scope == "CrossNamespacePodAffinity":
-        return any(term.get("namespaces") or "namespaceSelector" in term for term in _terms(spec))
-    is_limited, is_best = "activeDeadlineSeconds" in spec, qos_class(spec) == _BEST_EFFORT
+        return any(
+            term.get("namespaces") or "namespaceSelector" in term
+            for term in _pod_affinity_terms(spec)
+        )
+    has_deadline, is_best_effort = "activeDeadlineSeconds" in spec, qos_class(spec) == _BEST_EFFORT
     return {
-        "Terminating": is_limited,
-        "NotTerminating": not is_limited,
-        "BestEffort": is_best,
-        "NotBestEffort": not is_best,
+        "Terminating": has_deadline,
+        "NotTerminating": not has_deadline,
+        "BestEffort": is_best_effort,
+        "NotBestEffort": not is_best_effort,
     }.get(scope, False)
 
 
-def _selects(condition: Object, name: str) -> bool:
-    values = condition.get("values", ())
-    match condition["operator"]:
+def _matches_name(requirement: ScopedResourceSelectorRequirement, name: str) -> bool:
+    values = requirement.get("values", ())
+    match requirement["operator"]:
         case "In":
             return name in values
         case "NotIn":
@@ -155,9 +174,9 @@ def _selects(condition: Object, name: str) -> bool:
     return not name
 
 
-def _terms(spec: Object) -> Iterator[Object]:
-    """Return all terms about other pods."""
-    for name in ("podAffinity", "podAntiAffinity"):
-        pods = spec.get("affinity", {}).get(name, {})
-        yield from pods.get(REQUIRED, ())
-        yield from (term["podAffinityTerm"] for term in pods.get(PREFERRED, ()))
+def _pod_affinity_terms(spec: PodSpec) -> Iterator[PodAffinityTerm]:
+    """Yield the required and preferred terms of `podAffinity` and `podAntiAffinity`."""
+    affinity = spec.get("affinity", {})
+    for rules in (affinity.get("podAffinity", {}), affinity.get("podAntiAffinity", {})):
+        yield from rules.get(REQUIRED, ())
+        yield from (term["podAffinityTerm"] for term in rules.get(PREFERRED, ()))

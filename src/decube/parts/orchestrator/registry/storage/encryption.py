@@ -1,7 +1,7 @@
-"""Encrypts Secrets between the orchestrator and the store.
+"""Encrypts Secrets at rest, like kube-apiserver's value transformers.
 
-Their rows contain `{"encrypted": "..."}`. The cipher includes the key of the row, so a value that
-was copied to another name cannot be read.
+Their rows contain `{"encrypted": "..."}`. The row's key is authenticated with the value, so a value
+that is copied to another name cannot be decrypted.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.encryption import UnknownSecret, UnreadableValue
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import SECRETS
 from decube.store.delegating import DelegatingStore
 from decube.store.types import Delete, Put, RangeRequest, RangeResult, Txn, TxnResult
 
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
         WatchRequest,
     )
 
-_ROOT: Final = kind_of("v1", "Secret").key_prefix.encode()
+_SECRETS_PREFIX: Final = SECRETS.key_prefix.encode()
 _FIELD: Final = "secret"
-_START: Final = b'{"encrypted":"'
-_END: Final = b'"}'
+_ENVELOPE_START: Final = b'{"encrypted":"'
+_ENVELOPE_END: Final = b'"}'
 
 
 class EncryptingStore(DelegatingStore):
-    """A store in which Secrets are encrypted. Its users see them as they are."""
+    """A store that encrypts Secrets on write and decrypts them on read and watch."""
 
     def __init__(self, store: Store, encryption: Encryption) -> None:
         super().__init__(store)
@@ -45,83 +45,85 @@ class EncryptingStore(DelegatingStore):
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read keys; see `Store.range`."""
-        found = await self._store.range(request)
-        return self._opened_range(found)
+        result = await self._store.range(request)
+        return self._decrypt_range(result)
 
     async def txn(self, request: Txn) -> TxnResult:
         """Evaluate a transaction; see `Store.txn`."""
-        if not any(map(_has_secret, (*request.success, *request.failure))):
+        if not any(map(_may_touch_secrets, (*request.success, *request.failure))):
             return await self._store.txn(request)
-        return self._opened_txn(await self._store.txn(self._sealed_txn(request)))
+        return self._decrypt_txn(await self._store.txn(self._encrypt_txn(request)))
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
         """Open a watch; see `Store.watch`."""
         async with self._store.watch(request) as batches:
-            yield _OpenedWatch(batches, self)
+            yield _DecryptingWatch(batches, self)
 
-    def _sealed_txn(self, request: Txn) -> Txn:
+    def _encrypt_txn(self, request: Txn) -> Txn:
         return msgspec.structs.replace(
             request,
-            success=tuple(map(self._sealed, request.success)),
-            failure=tuple(map(self._sealed, request.failure)),
+            success=tuple(map(self._encrypt, request.success)),
+            failure=tuple(map(self._encrypt, request.failure)),
         )
 
-    def _sealed(self, operation: Operation) -> Operation:
+    def _encrypt(self, operation: Operation) -> Operation:
         if isinstance(operation, Txn):
-            return self._sealed_txn(operation)
-        if not isinstance(operation, Put) or not operation.key.startswith(_ROOT):
+            return self._encrypt_txn(operation)
+        if not isinstance(operation, Put) or not operation.key.startswith(_SECRETS_PREFIX):
             return operation
-        text = self._encryption.encrypt(operation.value, _FIELD, operation.key).encode()
-        return msgspec.structs.replace(operation, value=_START + text + _END)
+        ciphertext = self._encryption.encrypt(operation.value, _FIELD, operation.key).encode()
+        return msgspec.structs.replace(
+            operation, value=_ENVELOPE_START + ciphertext + _ENVELOPE_END
+        )
 
-    def _opened_txn(self, result: TxnResult) -> TxnResult:
-        results = tuple(map(self._opened_result, result.results))
+    def _decrypt_txn(self, result: TxnResult) -> TxnResult:
+        results = tuple(map(self._decrypt_result, result.results))
         return msgspec.structs.replace(result, results=results)
 
-    def _opened_result(self, result: OperationResult) -> OperationResult:
+    def _decrypt_result(self, result: OperationResult) -> OperationResult:
         if isinstance(result, TxnResult):
-            return self._opened_txn(result)
-        return self._opened_range(result) if isinstance(result, RangeResult) else result
+            return self._decrypt_txn(result)
+        return self._decrypt_range(result) if isinstance(result, RangeResult) else result
 
-    def _opened_range(self, result: RangeResult) -> RangeResult:
-        # The rows are in order, and those of Secrets are together.
+    def _decrypt_range(self, result: RangeResult) -> RangeResult:
+        # The rows are sorted, so the first and last key tell whether any is a Secret.
         if not result.kvs or not _may_have_secrets(result.kvs[0].key, result.kvs[-1].key):
             return result
-        return msgspec.structs.replace(result, kvs=tuple(map(self.opened, result.kvs)))
+        return msgspec.structs.replace(result, kvs=tuple(map(self.decrypt, result.kvs)))
 
-    def opened(self, row: KeyValue) -> KeyValue:
-        """Return a row with its value as it was written.
+    def decrypt(self, row: KeyValue) -> KeyValue:
+        """Return a row with its plaintext value.
 
-        One that cannot be decrypted stays as it is: an unreadable row, which fails alone.
+        A value that cannot be decrypted is left as it is, so only this row becomes unreadable.
         """
-        if not row.key.startswith(_ROOT) or not row.value.startswith(_START):
+        if not row.key.startswith(_SECRETS_PREFIX) or not row.value.startswith(_ENVELOPE_START):
             return row
-        text = row.value[len(_START) : -len(_END)].decode(errors="replace")
+        ciphertext = row.value[len(_ENVELOPE_START) : -len(_ENVELOPE_END)].decode(errors="replace")
         try:
-            value = self._encryption.decrypt(text, _FIELD, row.key)
+            value = self._encryption.decrypt(ciphertext, _FIELD, row.key)
         except (UnknownSecret, UnreadableValue):
             return row
         return msgspec.structs.replace(row, value=value)
 
 
-def _has_secret(operation: Operation) -> bool:
-    """Return whether an operation may write or read Secrets. Only few do."""
+def _may_touch_secrets(operation: Operation) -> bool:
+    """Return whether an operation may read or write a Secret."""
     match operation:
         case Put(key=key):
-            return key.startswith(_ROOT)
+            return key.startswith(_SECRETS_PREFIX)
         case RangeRequest(range=keys) | Delete(range=keys):
-            return bool(keys.end) or keys.key.startswith(_ROOT)
+            return bool(keys.end) or keys.key.startswith(_SECRETS_PREFIX)
         case _:
             return True
 
 
 def _may_have_secrets(first: bytes, last: bytes) -> bool:
-    return first[: len(_ROOT)] <= _ROOT <= last[: len(_ROOT)]
+    return first[: len(_SECRETS_PREFIX)] <= _SECRETS_PREFIX <= last[: len(_SECRETS_PREFIX)]
 
 
-class _OpenedWatch:
-    """The batches of a watch, with readable Secrets."""
+class _DecryptingWatch:
+    """A store watch whose events carry decrypted Secrets."""
 
     def __init__(self, batches: Watch, store: EncryptingStore) -> None:
         self._batches = batches
@@ -134,11 +136,11 @@ class _OpenedWatch:
     async def __anext__(self) -> WatchBatch:
         batch = await anext(self._batches)
         events = batch.events
-        if not any(event.kv.key.startswith(_ROOT) for event in events):
+        if not any(event.kv.key.startswith(_SECRETS_PREFIX) for event in events):
             return batch
-        return msgspec.structs.replace(batch, events=tuple(map(self._opened, events)))
+        return msgspec.structs.replace(batch, events=tuple(map(self._decrypt_event, events)))
 
-    def _opened(self, event: Event) -> Event:
-        kv = event.kv if event.deleted else self._store.opened(event.kv)
-        previous = event.previous and self._store.opened(event.previous)
+    def _decrypt_event(self, event: Event) -> Event:
+        kv = event.kv if event.deleted else self._store.decrypt(event.kv)
+        previous = event.previous and self._store.decrypt(event.previous)
         return msgspec.structs.replace(event, kv=kv, previous=previous)

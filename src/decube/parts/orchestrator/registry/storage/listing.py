@@ -1,4 +1,4 @@
-"""Lists: rows of one revision, whose JSON is not decoded."""
+"""Serves LIST requests: reads the matching rows at one revision, in chunks, without decoding."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import RangeResult
 
-PIECE_BYTES: Final = 128 * 1024
-"""A larger piece would keep other requests waiting, and needs memory for each running list."""
-_FIRST_KEYS: Final = 8
-"""The first rows can have 1.5 MiB each. Their sizes decide how many follow."""
-_REVISION_GONE: Final = "The resourceVersion for the provided list is too old."
-_HISTORY_GONE: Final = (
+CHUNK_BYTES: Final = 128 * 1024
+"""Larger chunks would delay other requests, and each running list holds one in memory."""
+_FIRST_READ_KEYS: Final = 8
+"""Few, because a row can have 1.5 MiB. The sizes of these rows determine the next read."""
+_REVISION_EXPIRED: Final = "The resourceVersion for the provided list is too old."
+_CONTINUE_EXPIRED: Final = (
     "The provided continue parameter is too old to display a consistent list result. You can start "
     "a new list without the continue parameter, or use the continue token in this response to "
     "retrieve the remainder of the results. Continuing with the provided token results in an "
@@ -37,7 +37,7 @@ _HISTORY_GONE: Final = (
 
 
 class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """A list of a namespace, or of all with "". With a `revision`, as it was then."""
+    """The parameters of a LIST, like `ListOptions`. `token` is `continue`; namespace "" is all."""
 
     namespace: str = ""
     selection: SelectionPredicate
@@ -47,7 +47,7 @@ class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Page(NamedTuple):
-    """All rows of a list, and their revision. `unreadable` is that of `Listing`."""
+    """The complete result of a list, with its revision and the unreadable rows it skipped."""
 
     rows: list[KeyValue]
     revision: int
@@ -55,10 +55,10 @@ class Page(NamedTuple):
 
 
 class Listing:
-    """A list that is read in pieces of one revision.
+    """An iterator over the chunks of a list, all from the same revision.
 
-    When it `is_complete`, `token` continues a limited list, and `remaining` counts what follows.
-    `unreadable` has the keys of the rows that were left out so far, each with the reason.
+    Once it `is_complete`, `token` and `remaining` are `metadata.continue` and `remainingItemCount`.
+    `unreadable` maps the key of each skipped row to the reason.
     """
 
     def __init__(
@@ -68,48 +68,49 @@ class Listing:
         query: ListQuery,
         cache: Cache[ObjectView] | None = None,
     ) -> None:
-        """Read the token of the query. Raises `StatusError`.
+        """Parse the query's `continue` token. Raises `StatusError` if it is invalid.
 
-        Rows that the `cache` of the kind has are not checked again.
+        Rows that are in the kind's watch `cache` are known to be readable, and are not checked
+        again.
         """
-        self._checked = cache
+        self._cache = cache
         self.unreadable: dict[bytes, str] = {}
-        scope = f"{kind.key_prefix}{query.namespace}/" if query.namespace else kind.key_prefix
+        key_prefix = f"{kind.key_prefix}{query.namespace}/" if query.namespace else kind.key_prefix
         selection = query.selection
-        self._digest = listing_digest(scope, str(selection.labels), repr(selection.fields))
+        self._digest = listing_digest(key_prefix, str(selection.labels), repr(selection.fields))
         self._store = store
         self._kind = kind
         self._query = query
-        self._keys = KeyRange.prefix(scope.encode())
-        self._keys_max = _FIRST_KEYS
+        self._keys = KeyRange.prefix(key_prefix.encode())
+        self._keys_max = _FIRST_READ_KEYS
         self._selected = 0
         self.revision: int = query.revision
         self.is_complete = False
         self.token = ""
         self.remaining = 0
-        self._position: Position | None = None
+        self._parse_continue_token: Position | None = None
         if query.token:
-            self._position = _position(query.token, self._digest)
-            self.revision = self._position.resource_version
-            last = self._position.last_key.encode(errors="surrogateescape")
+            self._parse_continue_token = _parse_continue_token(query.token, self._digest)
+            self.revision = self._parse_continue_token.resource_version
+            last = self._parse_continue_token.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
 
     async def next(self) -> list[KeyValue]:
-        """Return the next rows: about `PIECE_BYTES`, or fewer at the end. Raises `StatusError`."""
+        """Return the next chunk, of about `CHUNK_BYTES`. Raises `StatusError`."""
         rows: list[KeyValue] = []
         size = 0
-        while size < PIECE_BYTES and not self.is_complete:
-            found = await self._read()
-            selected = self._select(found)
+        while size < CHUNK_BYTES and not self.is_complete:
+            result = await self._read()
+            selected = self._select(result)
             rows += selected
             size += sum(len(row.value) for row in selected)
         return rows
 
-    def _select(self, found: RangeResult) -> list[KeyValue]:
-        """Return the selected ones of some rows, and note how the list continues."""
+    def _select(self, result: RangeResult) -> list[KeyValue]:
+        """Return the rows that match the selectors, and advance the list's position."""
         selection, limit = self._query.selection, self._query.limit
         rows = []
-        for place, row in enumerate(found.kvs):
+        for index, row in enumerate(result.kvs):
             if not self._is_readable(row):
                 continue
             if selection.is_everything or selection.matches(row, view_of(row)):
@@ -117,27 +118,27 @@ class Listing:
                 self._selected += 1
             if limit and self._selected >= limit:
                 self.is_complete = True
-                if found.more or place + 1 < len(found.kvs):
+                if result.more or index + 1 < len(result.kvs):
                     last = row.key.decode(errors="surrogateescape")
                     position = Position(ResourceVersion(self.revision), last)
                     self.token = write_token(position, self._digest)
                     if selection.is_everything:
-                        self.remaining = found.count - place - 1
+                        self.remaining = result.count - index - 1
                 return rows
-        self.is_complete = not found.more
-        if found.more:
-            self._keys = KeyRange(found.kvs[-1].key + b"\0", self._keys.end)
+        self.is_complete = not result.more
+        if result.more:
+            self._keys = KeyRange(result.kvs[-1].key + b"\0", self._keys.end)
         return rows
 
     def unreadable_in_scope(self) -> dict[bytes, str]:
-        """Return `unreadable` with the rows that follow, as far as the cache knows them."""
-        cached = {} if self._checked is None or self.is_complete else self._checked.unreadable
+        """Return the unreadable rows so far, plus the later ones that the watch cache knows of."""
+        cached = {} if self._cache is None or self.is_complete else self._cache.unreadable
         start, end = self._keys.key, self._keys.end
         following = {key: reason for key, reason in cached.items() if start <= key < end}
         return self.unreadable | following
 
     def _is_readable(self, row: KeyValue) -> bool:
-        entry = None if self._checked is None else self._checked.get(row.key)
+        entry = None if self._cache is None else self._cache.get(row.key)
         if entry is not None and entry.row.mod_revision == row.mod_revision:
             return True
         reason = unreadable_reason(row)
@@ -147,7 +148,7 @@ class Listing:
         return not reason
 
     async def _read(self) -> RangeResult:
-        """Read rows at the revision of the list, which the first rows decide."""
+        """Read the next rows. The first read pins the revision of the list."""
         keys_max = self._keys_max
         if self._query.limit and self._query.selection.is_everything:
             keys_max = min(keys_max, self._query.limit - self._selected)
@@ -155,28 +156,28 @@ class Listing:
             range=self._keys,
             limit=keys_max,
             revision=Revision(self.revision),
-            bytes_max=PIECE_BYTES,
+            bytes_max=CHUNK_BYTES,
         )
         try:
-            found = await self._store.range(request)
+            result = await self._store.range(request)
         except Compacted as error:
             raise self._expired() from error
-        self.revision = self.revision or found.revision
-        self._keys_max = next_page_keys(found.kvs, PIECE_BYTES)
-        return found
+        self.revision = self.revision or result.revision
+        self._keys_max = next_page_keys(result.kvs, CHUNK_BYTES)
+        return result
 
     def _expired(self) -> StatusError:
-        """Return the refusal of a revision without history, with a token for the rest as it is."""
-        if self._position is None:
-            return StatusError("Expired", _REVISION_GONE)
-        refused = StatusError("Expired", _HISTORY_GONE)
-        latest = Position(ResourceVersion(LATEST), self._position.last_key)
-        refused.metadata["continue"] = write_token(latest, self._digest)
-        return refused
+        """Return the 410 error for a compacted revision, with a token to skip to the present."""
+        if self._parse_continue_token is None:
+            return StatusError("Expired", _REVISION_EXPIRED)
+        error = StatusError("Expired", _CONTINUE_EXPIRED)
+        latest = Position(ResourceVersion(LATEST), self._parse_continue_token.last_key)
+        error.metadata["continue"] = write_token(latest, self._digest)
+        return error
 
 
 async def read_page(store: Store, kind: ResourceKind, query: ListQuery) -> Page:
-    """Read a list completely. Raises `StatusError`."""
+    """Read all chunks of a list. Raises `StatusError`."""
     listing = Listing(store, kind, query)
     rows: list[KeyValue] = []
     while not listing.is_complete:
@@ -184,7 +185,7 @@ async def read_page(store: Store, kind: ResourceKind, query: ListQuery) -> Page:
     return Page(rows, listing.revision, listing.unreadable)
 
 
-def _position(token: str, digest: str) -> Position:
+def _parse_continue_token(token: str, digest: str) -> Position:
     try:
         return read_token(token, digest)
     except Invalid as error:

@@ -1,11 +1,11 @@
-"""Records: pods of the flat API, which have no containers and never run.
+"""Converts records, the pods that DeCube's REST API stores without containers. They never run.
 
-They keep the form in which the flat API stores them. The Kubernetes API shows them as pods:
+Records stay in the REST API's format, and the Kubernetes API presents them as Pods:
 
     stored  {"metadata":{"updateTimestamp":"...", ...},"spec":{},"status":{"phase":"running"}}
-    shown   {"metadata":{...},"spec":{"containers":[]},"status":{"phase":"Unknown"}, ...}
+    served  {"metadata":{...},"spec":{"containers":[]},"status":{"phase":"Unknown"}, ...}
 
-A change by a Kubernetes client keeps the stored text of the status, unless it sets a phase.
+An update through the Kubernetes API keeps the stored `status.phase` unless it sets another phase.
 """
 
 from __future__ import annotations
@@ -20,61 +20,61 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
-ROOT: Final = "/decube/pods/"
-HEAD: Final = b'{"kind":"Pod",'
-"""Begins the pods that the Kubernetes API wrote."""
+POD_KEY_PREFIX: Final = "/decube/pods/"
+POD_JSON_PREFIX: Final = b'{"kind":"Pod",'
+"""The first bytes of every pod that was written through the Kubernetes API."""
 PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
-_UPDATED: Final = "updateTimestamp"
+_UPDATE_TIMESTAMP: Final = "updateTimestamp"
 
 
-def show(pod: Object) -> None:
-    """Change a stored pod to the form of the Kubernetes API, if it is a record."""
+def normalize_pod(pod: Object) -> None:
+    """Convert a decoded pod in place to a valid Kubernetes Pod, if it is a record."""
     spec, metadata = pod.setdefault("spec", {}), pod["metadata"]
-    metadata.pop(_UPDATED, None)
+    metadata.pop(_UPDATE_TIMESTAMP, None)
     if spec.get("containers"):
         return
-    # Some clients refuse a pod without this list.
+    # Some clients reject a pod without this list.
     spec["containers"] = []
     metadata.setdefault("uid", "")
     metadata.setdefault("creationTimestamp", None)
     status = pod.setdefault("status", {})
-    status["phase"] = _shown_phase(status)
+    status["phase"] = _served_phase(status)
 
 
-def encode_record(record: Object, before: bytes, now: str) -> bytes:
-    """Return the new value of a record's row. Without a time, that of the last change stays."""
-    old = msgspec.json.decode(before)
+def encode_record(record: Object, old_value: bytes, now: str) -> bytes:
+    """Encode an updated record in the REST API's format. An empty `now` keeps its timestamp."""
+    old = msgspec.json.decode(old_value)
     metadata, spec, status = ({**record[name]} for name in ("metadata", "spec", "status"))
     metadata = {name: value for name, value in metadata.items() if value}
     metadata.pop("resourceVersion", None)
-    if updated := now or old["metadata"].get(_UPDATED):
-        metadata[_UPDATED] = updated
+    if updated := now or old["metadata"].get(_UPDATE_TIMESTAMP):
+        metadata[_UPDATE_TIMESTAMP] = updated
     spec.pop("containers", None)
     old_status = old.get("status", {})
-    if status.get("phase") == _shown_phase(old_status):
+    if status.get("phase") == _served_phase(old_status):
         status.pop("phase")
         if "phase" in old_status:
             status["phase"] = old_status["phase"]
     return msgspec.json.encode({"metadata": metadata, "spec": spec, "status": status})
 
 
-def _shown_phase(status: dict[str, Any]) -> str:
+def _served_phase(status: dict[str, Any]) -> str:
     phase = status.get("phase")
     return phase if phase in PHASES else "Unknown"
 
 
 async def namespaces_of_pods(store: Store) -> list[str]:
-    """Return the namespaces that have pods, with one small read for each."""
-    found: list[str] = []
-    keys = KeyRange.prefix(ROOT.encode())
+    """Return the namespaces that contain pods, reading one key per namespace."""
+    namespaces: list[str] = []
+    keys = KeyRange.prefix(POD_KEY_PREFIX.encode())
     while True:
         request = RangeRequest(range=keys, limit=1, keys_only=True)
         rows = (await store.range(request)).kvs
         if not rows:
-            return found
-        namespace, slash, _ = rows[0].key[len(ROOT) :].partition(b"/")
+            return namespaces
+        namespace, slash, _ = rows[0].key[len(POD_KEY_PREFIX) :].partition(b"/")
         if slash:
-            found.append(namespace.decode(errors="replace"))
-        # "0" follows "/".
-        after = ROOT.encode() + namespace + (b"0" if slash else b"\0")
-        keys = KeyRange(after, keys.end)
+            namespaces.append(namespace.decode(errors="replace"))
+        # Skip the rest of the namespace: "0" is the character after "/".
+        next_key = POD_KEY_PREFIX.encode() + namespace + (b"0" if slash else b"\0")
+        keys = KeyRange(next_key, keys.end)

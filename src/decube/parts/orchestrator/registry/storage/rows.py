@@ -1,10 +1,10 @@
-"""How objects are stored: as JSON, without the facts that their key has.
+"""Encodes objects as the JSON values of store rows, and decodes them.
 
-The answer to a read is the stored text with the resource version added, so that a list of thousands
-of objects is not decoded.
+The `resourceVersion` is not stored: it is the row's revision. A response is the stored JSON with
+that field spliced in, so listing thousands of objects decodes none of them.
 
     stored    {"kind":"Pod","apiVersion":"v1","metadata":{"name":"a"}, ...}
-    answered  {"kind":"Pod","apiVersion":"v1","metadata":{"resourceVersion":"7","name":"a"}, ...}
+    response  {"kind":"Pod","apiVersion":"v1","metadata":{"resourceVersion":"7","name":"a"}, ...}
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError, not_found
-from decube.parts.orchestrator.model.kinds import ObjectT, kind_of
+from decube.parts.orchestrator.model.kinds import EVENTS, HORIZONTAL_POD_AUTOSCALERS
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
@@ -24,8 +24,9 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_readab
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
+    from decube.parts.orchestrator.model.metadata import AnyObject, Object
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
@@ -36,19 +37,20 @@ _DECODER: Final = msgspec.json.Decoder()
 
 
 @lru_cache(_KINDS_MAX)
-def _head(kind: ResourceKind) -> bytes:
-    """Return how each stored object of a kind begins."""
+def _json_prefix(kind: ResourceKind) -> bytes:
+    """Return the bytes with which every stored object of a kind begins."""
     names = _ENCODER.encode({"kind": kind.kind, "apiVersion": kind.api_version})
     return names[:-1] + b',"metadata":{'
 
 
-def encode(kind: ResourceKind, item: Object, before: Object | None = None) -> bytes:
-    """Return the value of an object's row. `before` is what it had, for versions without all."""
+def encode(kind: ResourceKind, item: AnyObject, old: Object | None = None) -> bytes:
+    """Encode an object for storage. `old` supplies the fields that the kind's version lacks."""
+    item = cast("Object", item)
     if kind.group == versions.EVENTS_GROUP:
-        kind, item = kind_of("v1", "Event"), versions.event_to_core(item)
+        kind, item = EVENTS, versions.event_to_core(item)
     if versions.is_v1_autoscaler(kind):
-        kind = kind_of("autoscaling/v2", kind.kind)
-        item = versions.autoscaler_from_v1(item, before)
+        kind = HORIZONTAL_POD_AUTOSCALERS
+        item = versions.autoscaler_from_v1(item, old)
     metadata = {**item["metadata"]}
     metadata.pop("resourceVersion", None)
     rest = {
@@ -57,20 +59,20 @@ def encode(kind: ResourceKind, item: Object, before: Object | None = None) -> by
         if name not in ("kind", "apiVersion", "metadata")
     }
     tail = b"," + _ENCODER.encode(rest)[1:] if rest else b"}"
-    return _head(kind) + _ENCODER.encode(metadata)[1:] + tail
+    return _json_prefix(kind) + _ENCODER.encode(metadata)[1:] + tail
 
 
-def encode_change(kind: ResourceKind, item: Object, row: KeyValue, now: str = "") -> bytes:
-    """Return the new value of an object's row, which was written before."""
-    if kind.key_prefix == records.ROOT and is_record(item):
+def encode_update(kind: ResourceKind, item: Object, row: KeyValue, now: str = "") -> bytes:
+    """Encode the new version of the object that is stored in `row`."""
+    if kind.key_prefix == records.POD_KEY_PREFIX and is_record(cast("Pod", item)):
         return records.encode_record(item, row.value, now)
     if versions.is_v1_autoscaler(kind):
         return encode(kind, item, msgspec.json.decode(row.value))
     return encode(kind, item)
 
 
-def limited(value: bytes) -> bytes:
-    """Return the value of a row if it is not too large. Raises `StatusError`."""
+def limit_size(value: bytes) -> bytes:
+    """Return an encoded object unchanged. Raises `StatusError` if it exceeds the size limit."""
     if len(value) > _BYTES_MAX:
         raise StatusError(
             "RequestEntityTooLarge",
@@ -80,15 +82,15 @@ def limited(value: bytes) -> bytes:
 
 
 def is_in_version(kind: ResourceKind, value: bytes) -> bool:
-    """Return whether an object is stored in the version of a kind."""
-    return value.startswith(_head(kind))
+    """Return whether an encoded object has the `apiVersion` of a kind."""
+    return value.startswith(_json_prefix(kind))
 
 
 def response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
-    """Return the JSON of a stored object with its resource version."""
-    head = _head(kind)
-    if value.startswith(head) and not _has_defaults(kind):
-        return b'%b"resourceVersion":"%d",%b' % (head, revision, value[len(head) :])
+    """Return a stored object as JSON with its `resourceVersion`, usually without decoding it."""
+    prefix = _json_prefix(kind)
+    if value.startswith(prefix) and not _has_defaults(kind):
+        return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
     return _ENCODER.encode(decode(kind, value, revision))
 
 
@@ -98,7 +100,7 @@ def decode(
     revision: int,
     decoder: msgspec.json.Decoder[Any] = _DECODER,
 ) -> ObjectT:
-    """Return a stored object with its resource version. A `decoder` can leave out fields."""
+    """Decode a stored object and set its `resourceVersion`. A `decoder` may skip fields."""
     item: Object = decoder.decode(value)
     if kind.group == versions.EVENTS_GROUP:
         item = versions.event_from_core(item)
@@ -108,26 +110,26 @@ def decode(
         item = compiled_schema(kind.custom).prune_and_default(item, UnknownFields())
     item["kind"], item["apiVersion"] = kind.kind, kind.api_version
     item["metadata"]["resourceVersion"] = str(revision)
-    if kind.key_prefix == records.ROOT:
-        records.show(item)
+    if kind.key_prefix == records.POD_KEY_PREFIX:
+        records.normalize_pod(item)
     return cast("ObjectT", item)
 
 
 def _has_defaults(kind: ResourceKind) -> bool:
-    """Return whether a stored object can lack what its definition has got since."""
+    """Return whether a kind's schema has defaults, which must be applied on each read."""
     return kind.custom is not None and compiled_schema(kind.custom).root.has_defaults
 
 
 async def read_row(store: Store, kind: ResourceKind, namespace: str, name: str) -> KeyValue:
-    """Read the row of an object. Raises `StatusError`, also for an unreadable one."""
+    """Read the row of an object. Raises `StatusError` if it is missing or unreadable."""
     return require_readable(kind, await read_unchecked_row(store, kind, namespace, name))
 
 
 async def read_unchecked_row(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
-    """Read a row that can be unreadable. Raises `StatusError`."""
-    found = await store.range(RangeRequest(range=KeyRange(kind.key(namespace, name))))
-    if not found.kvs:
+    """Read the row of an object, even if it is unreadable. Raises `StatusError` if missing."""
+    result = await store.range(RangeRequest(range=KeyRange(kind.key(namespace, name))))
+    if not result.kvs:
         raise not_found(kind, name)
-    return found.kvs[0]
+    return result.kvs[0]

@@ -1,12 +1,13 @@
-"""Selects objects by labels and fields, as lists and watches do.
+"""Label and field selectors for lists and watches, and the index functions of the watch cache.
 
-Labels are in the view that the cache keeps of each object. Fields are read from its JSON.
+Labels are matched against the `ObjectView` that the cache keeps. Most fields need the object's JSON
+to be decoded.
 """
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -15,17 +16,18 @@ from decube.kit.escaping import escaped
 from decube.model.selector import EVERYTHING, Selector
 from decube.model.selector_text import parse_selector
 from decube.parts.orchestrator.model.errors import bad_request
+from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.storage import records, versions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import JsonValue
     from decube.store.types import KeyValue
 
-_PODS: Final = records.ROOT.encode()
-_NAMES: Final = ("metadata.name", "metadata.namespace")
-_FIELDS: Final = {
+_POD_KEY_PREFIX: Final = records.POD_KEY_PREFIX.encode()
+_COMMON_FIELDS: Final = ("metadata.name", "metadata.namespace")
+_SELECTABLE_FIELDS: Final = {
     "pods": (
         "spec.nodeName",
         "spec.restartPolicy",
@@ -60,22 +62,22 @@ _FIELDS: Final = {
     "resourceslices.resource.k8s.io": ("spec.driver", "spec.nodeName"),
     "certificatesigningrequests.certificates.k8s.io": ("spec.signerName",),
 }
-_STORED_AS: Final = {"status.successful": "status.succeeded"}
-_OMITTED: Final = {
+_FIELD_ALIASES: Final = {"status.successful": "status.succeeded"}
+_ZERO_VALUES: Final = {
     "spec.hostNetwork": "false",
     "spec.unschedulable": "false",
     "status.replicas": "0",
     "status.succeeded": "0",
 }
-"""The values of fields that built-in objects leave out."""
-_CONDITIONS_MAX: Final = 256
-_CONDITION: Final = re.compile(
+"""What selectors see for fields that `omitempty` drops from built-in objects."""
+_REQUIREMENTS_MAX: Final = 256
+_REQUIREMENT: Final = re.compile(
     r"(?P<field>[^!=,]+)(?P<operator>!=|==|=)(?P<value>(?:\\.|[^,=\\])*)"
 )
 
 
-class Owner(msgspec.Struct, frozen=True, gc=False):
-    """An owner of an object. The one with `controller` manages it."""
+class OwnerView(msgspec.Struct, frozen=True, gc=False):
+    """The fields of an `ownerReference` that the watch cache keeps."""
 
     kind: str = ""
     name: str = ""
@@ -86,7 +88,7 @@ class Owner(msgspec.Struct, frozen=True, gc=False):
 class _Meta(msgspec.Struct, frozen=True, gc=False, rename="camel"):
     namespace: str = ""
     labels: dict[str, str] = {}
-    owner_references: tuple[Owner, ...] = ()
+    owner_references: tuple[OwnerView, ...] = ()
 
 
 class _Spec(msgspec.Struct, frozen=True, gc=False, rename="camel"):
@@ -94,157 +96,165 @@ class _Spec(msgspec.Struct, frozen=True, gc=False, rename="camel"):
 
 
 class ObjectView(msgspec.Struct, frozen=True, gc=False):
-    """What a cache keeps of each object beside its JSON."""
+    """The decoded fields that the watch cache keeps for selectors and indexes."""
 
     metadata: _Meta = _Meta()
     spec: _Spec = _Spec()
 
     @property
     def labels(self) -> dict[str, str]:
-        """The labels."""
+        """The object's `metadata.labels`."""
         return self.metadata.labels
 
     @property
-    def controller(self) -> Owner | None:
-        """The owner that manages the object."""
+    def controller(self) -> OwnerView | None:
+        """The owner reference with `controller: true`, if any."""
         for owner in self.metadata.owner_references:
             if owner.controller:
                 return owner
         return None
 
     def is_controlled_by(self, uid: str) -> bool:
-        """Return whether the object with an id manages this one."""
+        """Return whether the controller has this uid, like `metav1.IsControlledBy`."""
         owner = self.controller
         return owner is not None and owner.uid == uid
 
 
-class _Custom(msgspec.Struct):
-    """A custom object can have anything as its spec."""
+class _MetadataOnly(msgspec.Struct):
+    """The fallback for custom resources, whose `spec` can have any type."""
 
     metadata: _Meta = _Meta()
 
 
 _DECODER: Final = msgspec.json.Decoder(ObjectView)
-_CUSTOM_DECODER: Final = msgspec.json.Decoder(_Custom)
+_CUSTOM_DECODER: Final = msgspec.json.Decoder(_MetadataOnly)
 
 
 def view_of(row: KeyValue) -> ObjectView:
-    """Read a row. Raises `Corrupt`."""
+    """Decode the `ObjectView` of a row. Raises `Corrupt`."""
     try:
         try:
             return _DECODER.decode(row.value)
         except msgspec.ValidationError:
-            if row.key.startswith(_PODS):
+            if row.key.startswith(_POD_KEY_PREFIX):
                 raise
             return ObjectView(_CUSTOM_DECODER.decode(row.value).metadata)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"the stored object {escaped(row.key)} cannot be read: {error}") from error
 
 
-def namespace_of(view: ObjectView) -> Iterator[str]:
-    """Return the namespace of an object that is in one."""
+def index_by_namespace(view: ObjectView) -> Iterator[str]:
+    """Yield the namespace, unless the object is cluster-scoped."""
     if view.metadata.namespace:
         yield view.metadata.namespace
 
 
-def node_of(view: ObjectView) -> Iterator[str]:
-    """Return the node of a pod that has one."""
+def index_by_node(view: ObjectView) -> Iterator[str]:
+    """Yield the `spec.nodeName` of a scheduled pod."""
     if view.spec.node_name:
         yield view.spec.node_name
 
 
-def owners_of(view: ObjectView) -> Iterator[str]:
-    """Return the ids of all owners."""
+def index_by_owner(view: ObjectView) -> Iterator[str]:
+    """Yield the uid of each owner."""
     for owner in view.metadata.owner_references:
         yield owner.uid
 
 
-def unowned_in(view: ObjectView) -> Iterator[str]:
-    """Return the namespace of an object without a controller, which one can adopt."""
+def index_orphans(view: ObjectView) -> Iterator[str]:
+    """Yield the namespace of an object without a controller, to find candidates for adoption."""
     if view.controller is None:
         yield view.metadata.namespace
 
 
 class SelectionPredicate(msgspec.Struct, frozen=True):
-    """The objects that a client wants. `fields` are conditions: field, value, and whether equal."""
+    """The label and field selectors of a request, like `storage.SelectionPredicate`.
 
-    kind: Any
+    Each entry of `fields` is a path, a value, and True for `=` or False for `!=`.
+    """
+
+    kind: ResourceKind
     labels: Selector = EVERYTHING
     fields: tuple[tuple[str, str, bool], ...] = ()
 
     @property
     def is_everything(self) -> bool:
-        """Whether all objects are selected."""
+        """Whether both selectors are empty."""
         return self.labels.is_everything and not self.fields
 
     def value_of(self, field: str) -> str:
-        """Return the only value that a field may have, "" if it may have others."""
+        """Return the value that a field must equal, or "", like `RequiresExactMatch`."""
         return next((value for name, value, equal in self.fields if equal and name == field), "")
 
     def matches(self, row: KeyValue, view: ObjectView) -> bool:
-        """Return whether an object is selected."""
+        """Return whether an object matches both selectors."""
         if not self.labels.matches(view.labels):
             return False
         if not self.fields:
             return True
         namespace, name = self.kind.parse_key(row.key)
-        known = {"metadata.name": name, "metadata.namespace": namespace, "name": name}
-        if self.kind.key_prefix == records.ROOT:
-            known["spec.nodeName"] = view.spec.node_name
+        values = {"metadata.name": name, "metadata.namespace": namespace, "name": name}
+        if self.kind.key_prefix == records.POD_KEY_PREFIX:
+            values["spec.nodeName"] = view.spec.node_name
         item = None
         for field, value, equal in self.fields:
-            found = known.get(field)
-            if found is None:
-                item = self._read(row) if item is None else item
-                found = known[field] = self._text_of(item, field)
-            if (found == value) is not equal:
+            actual = values.get(field)
+            if actual is None:
+                item = self._decode(row) if item is None else item
+                actual = values[field] = self._field_value(item, field)
+            if (actual == value) is not equal:
                 return False
         return True
 
-    def _text_of(self, item: Any, field: str) -> str:  # noqa: ANN401 - any JSON
+    def _field_value(self, item: JsonValue, field: str) -> str:
         if self.kind.custom is not None:
-            return _text_at(item, field)
+            return _string_at(item, field)
         if field == "source":
-            return _source(item)
-        field = _STORED_AS.get(field, field)
-        return _text_at(item, field) or _OMITTED.get(field, "")
+            return _event_source(item)
+        field = _FIELD_ALIASES.get(field, field)
+        return _string_at(item, field) or _ZERO_VALUES.get(field, "")
 
-    def _read(self, row: KeyValue) -> Any:  # noqa: ANN401 - any JSON
+    def _decode(self, row: KeyValue) -> JsonValue:
         item = msgspec.json.decode(row.value)
-        if self.kind.key_prefix == records.ROOT:
-            records.show(item)
+        if self.kind.key_prefix == records.POD_KEY_PREFIX:
+            records.normalize_pod(item)
         return item
 
 
 def parse_predicate(kind: ResourceKind, labels: str, fields: str) -> SelectionPredicate:
-    """Read the selectors of a request. Raises `Refused`."""
+    """Parse the `labelSelector` and `fieldSelector` of a request. Raises `StatusError`."""
     try:
         selector = parse_selector(labels, "labelSelector")
     except Invalid as error:
         raise bad_request(f"unable to parse requirement: {error.message}") from error
-    return SelectionPredicate(kind, selector, tuple(_conditions(kind, fields)))
+    return SelectionPredicate(kind, selector, tuple(_parse_field_selector(kind, fields)))
 
 
-def _conditions(kind: ResourceKind, text: str) -> Iterator[tuple[str, str, bool]]:
-    own = _FIELDS.get(kind.group_resource, _FIELDS.get(kind.resource, ()))
-    known = (*_NAMES, *(own if kind.custom is None else kind.custom.selectable_fields))
-    parts = re.split(r"(?<!\\),", text) if text else []
-    if len(parts) > _CONDITIONS_MAX:
-        raise bad_request(f"a field selector has at most {_CONDITIONS_MAX} conditions")
-    for part in parts:
-        found = _CONDITION.fullmatch(part)
-        if found is None:
-            raise bad_request(f"invalid selector: '{text}'; can't understand '{part}'")
-        field = found["field"]
+def _parse_field_selector(kind: ResourceKind, selector: str) -> Iterator[tuple[str, str, bool]]:
+    built_in = _SELECTABLE_FIELDS.get(
+        kind.group_resource, _SELECTABLE_FIELDS.get(kind.resource, ())
+    )
+    supported = (
+        *_COMMON_FIELDS,
+        *(built_in if kind.custom is None else kind.custom.selectable_fields),
+    )
+    terms = re.split(r"(?<!\\),", selector) if selector else []
+    if len(terms) > _REQUIREMENTS_MAX:
+        raise bad_request(f"a field selector has at most {_REQUIREMENTS_MAX} conditions")
+    for term in terms:
+        match = _REQUIREMENT.fullmatch(term)
+        if match is None:
+            raise bad_request(f"invalid selector: '{selector}'; can't understand '{term}'")
+        field = match["field"]
         if kind.group == versions.EVENTS_GROUP:
             field = versions.core_event_field(field)
-        if field not in known:
-            raise bad_request(f"field label not supported: {found['field']}")
-        value = re.sub(r"\\(.)", r"\1", found["value"])
-        yield field, value, found["operator"] != "!="
+        if field not in supported:
+            raise bad_request(f"field label not supported: {match['field']}")
+        value = re.sub(r"\\(.)", r"\1", match["value"])
+        yield field, value, match["operator"] != "!="
 
 
-def _text_at(item: Any, field: str) -> str:  # noqa: ANN401 - any JSON
+def _string_at(item: JsonValue, field: str) -> str:
     for name in field.split("."):
         item = item.get(name) if isinstance(item, dict) else None
     if item is None:
@@ -252,7 +262,7 @@ def _text_at(item: Any, field: str) -> str:  # noqa: ANN401 - any JSON
     return str(item).lower() if isinstance(item, bool) else str(item)
 
 
-def _source(event: Any) -> str:  # noqa: ANN401 - any JSON
-    """Return what reported an event; newer programs set another field."""
+def _event_source(event: JsonValue) -> str:
+    """Return the `source` of an Event for selectors, falling back to `reportingComponent`."""
     source = event.get("source") or {}
     return str(source.get("component") or event.get("reportingComponent", ""))

@@ -1,9 +1,9 @@
-"""Detects rows that hold no object of their kind: unreadable rows.
+"""Detects unreadable rows: values that are not a valid object of their kind.
 
-Another client of the store wrote them, or they are Secrets of an unknown encryption key. Every row
-is checked where it enters the orchestrator, so controllers, admission and clients only get objects
-with the right types. An unreadable row is left out of lists and can be deleted, but it still
-exists: no controller may treat it as absent.
+Another client of the store wrote them, or they are Secrets under an unknown encryption key. Every
+row is checked as it enters the orchestrator, so controllers, admission and clients only see
+well-typed objects. An unreadable row is omitted from lists and can be deleted, but it still exists:
+no controller may treat it as absent.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 REMEDY: Final = "delete it with kubectl, or restore it"
-_PODS: Final = records.ROOT.encode()
-_ENCRYPTED: Final = b'{"encrypted":'
+_POD_KEY_PREFIX: Final = records.POD_KEY_PREFIX.encode()
+_ENCRYPTED_PREFIX: Final = b'{"encrypted":'
 _REASON_LENGTH_MAX: Final = 200
 _PATTERN_MISMATCH: Final = re.compile(r"Expected `str` matching regex '.*'")
 
@@ -45,7 +45,7 @@ class _RecordSpec(msgspec.Struct, rename="camel"):
 
 
 class _Record(msgspec.Struct):
-    """A pod of the flat API, whose status is not that of Kubernetes."""
+    """A pod of DeCube's REST API, whose `status` is free-form."""
 
     metadata: _RecordMetadata
     spec: _RecordSpec = msgspec.field(default_factory=_RecordSpec)
@@ -55,21 +55,21 @@ class _Record(msgspec.Struct):
 _RECORD_DECODER: Final = msgspec.json.Decoder(_Record)
 
 
-def check_row(row: KeyValue) -> None:
-    """Raise `Corrupt` for an unreadable row."""
+def require_intact(row: KeyValue) -> None:
+    """Raise `Corrupt` if a row is unreadable."""
     if reason := unreadable_reason(row):
         raise Corrupt(f"{escaped(row.key)} is unreadable: {reason}", reason=reason)
 
 
 def require_readable(kind: ResourceKind, row: KeyValue) -> KeyValue:
-    """Return a row that a request needs. Raises `StatusError` if it is unreadable."""
+    """Return a row unchanged. Raises a 500 `StatusError` if it is unreadable."""
     if reason := unreadable_reason(row):
         raise StatusError("InternalError", unreadable_message(kind, row.key, reason))
     return row
 
 
 def unreadable_message(kind: ResourceKind, key: bytes, reason: str) -> str:
-    """Return the message about an unreadable row."""
+    """Return the error message for an unreadable row, with its remedy."""
     return f"{object_name(kind, key)} is unreadable ({reason}): {REMEDY}"
 
 
@@ -79,27 +79,27 @@ def object_name(kind: ResourceKind, key: bytes) -> str:
 
 
 def unreadable_reason(row: KeyValue) -> str:
-    """Return why a row is unreadable, or "". The text contains no value of the row."""
-    if row.value.startswith(_ENCRYPTED):
+    """Return why a row is unreadable, or "" if it is readable. No stored value is quoted."""
+    if row.value.startswith(_ENCRYPTED_PREFIX):
         return "it cannot be decrypted with the keys of this cluster"
     try:
         if not row.value.isascii():
             row.value.decode()  # the decoder does not check the fields that it skips
-        return _check(row)
+        return _structure_error(row)
     except msgspec.ValidationError as error:
         return _PATTERN_MISMATCH.sub("malformed value", str(error))[:_REASON_LENGTH_MAX]
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return "it is not JSON"
 
 
-def _check(row: KeyValue) -> str:
-    is_pod = row.key.startswith(_PODS)
-    *root, path = row.key.split(b"/", 3 if is_pod else 5)
-    if is_pod and not row.value.startswith(records.HEAD):
+def _structure_error(row: KeyValue) -> str:
+    is_pod = row.key.startswith(_POD_KEY_PREFIX)
+    *prefix_segments, path = row.key.split(b"/", 3 if is_pod else 5)
+    if is_pod and not row.value.startswith(records.POD_JSON_PREFIX):
         record = _RECORD_DECODER.decode(row.value)
         if not record.spec.containers:
-            return _check_name(record.metadata, path)
-    item = _decoder(_stored_kinds().get(b"/".join(root))).decode(row.value)
+            return _name_error(record.metadata, path)
+    item = _decoder(_stored_kinds().get(b"/".join(prefix_segments))).decode(row.value)
     metadata = item.metadata
     if metadata is None:
         return "it has no metadata"
@@ -107,23 +107,23 @@ def _check(row: KeyValue) -> str:
         return "it has no containers"
     if metadata.deletionTimestamp and metadata.deletionGracePeriodSeconds is None:
         return "it has a deletionTimestamp without deletionGracePeriodSeconds"
-    return _check_name(metadata, path) or ("" if metadata.uid else "it has no uid")
+    return _name_error(metadata, path) or ("" if metadata.uid else "it has no uid")
 
 
-def _check_name(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
+def _name_error(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
     name = f"{metadata.namespace}/{metadata.name}" if metadata.namespace else metadata.name
     return "" if name and name.encode() == path else "its name or namespace differs from its key"
 
 
 @cache
 def _stored_kinds() -> dict[bytes, ResourceKind]:
-    """Return the built-in kinds by root. Objects are stored in the first version."""
+    """Return the storage version of each built-in kind, by key prefix."""
     return {kind.key_prefix.encode().rstrip(b"/"): kind for kind in reversed(built_in_kinds())}
 
 
 @cache
 def _decoder(kind: ResourceKind | None) -> msgspec.json.Decoder[Any]:
-    """Return the decoder of a built-in kind, or that for the metadata of custom kinds."""
+    """Return a type-checking decoder. For custom kinds (None) it checks only `metadata`."""
     if kind is None:
         custom = msgspec.defstruct("Custom", [("metadata", stored_type(META), None)])
         return msgspec.json.Decoder(custom)

@@ -1,7 +1,7 @@
-"""Shows the rows of a kind in one version, and stores them in the storage version.
+"""Converts custom resources between the requested version and the storage version.
 
-Only kinds whose definition has a webhook for conversions need it. All others are stored in the
-version in which they are written, because their versions differ only in their names.
+Only definitions with a conversion webhook need this. Other objects are stored in the version in
+which they were written, because their versions differ only in `apiVersion`.
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ _KINDS_MAX: Final = 1024
 
 
 def store_for(store: Store, kind: ResourceKind, converter: Converter | None) -> Store:
-    """Return a store that has the objects of a kind in its version."""
+    """Return the store through which to read and write a kind, converting if it needs that."""
     if converter is None or kind.custom is None or kind.custom.conversion is None:
         return store
     return VersionedStore(store, kind, converter)
 
 
-def has_old_rows(store: Store) -> bool:
-    """Return whether objects were read that have to be written in the storage version."""
-    return isinstance(store, VersionedStore) and store.has_old
+def needs_migration(store: Store) -> bool:
+    """Return whether an object that was read is not in the storage version yet."""
+    return isinstance(store, VersionedStore) and store.needs_migration
 
 
 async def as_written(store: Store, item: Object) -> Object:
-    """Return an object after its write: a conversion can have changed it. Raises `Refused`."""
+    """Return a written object as a read would return it, after conversion. Raises `StatusError`."""
     if not isinstance(store, VersionedStore):
         return item
     return await store.written(item["metadata"]["resourceVersion"])
@@ -51,75 +51,83 @@ async def as_written(store: Store, item: Object) -> Object:
 async def rows_in_version(
     kind: ResourceKind, rows: Sequence[KeyValue], converter: Converter
 ) -> Sequence[KeyValue]:
-    """Return rows of a kind with their objects in its version. Raises `Refused`."""
+    """Convert rows to the version of a kind. Raises `StatusError`."""
     if kind.custom is None or kind.custom.conversion is None:
         return rows
-    old = [row for row in rows if not (is_in_version(kind, row.value) or unreadable_reason(row))]
-    if not old:
+    unconverted = [
+        row for row in rows if not (is_in_version(kind, row.value) or unreadable_reason(row))
+    ]
+    if not unconverted:
         return rows
-    items = [msgspec.json.decode(row.value) for row in old]
+    items = [msgspec.json.decode(row.value) for row in unconverted]
     items = await converter.convert(kind, items, kind.api_version)
-    new = {
+    converted = {
         row.key: msgspec.structs.replace(row, value=encode(kind, item))
-        for row, item in zip(old, items, strict=True)
+        for row, item in zip(unconverted, items, strict=True)
     }
-    return [new.get(row.key, row) for row in rows]
+    return [converted.get(row.key, row) for row in rows]
 
 
 @lru_cache(_KINDS_MAX)
-def _stored_kind(kind: ResourceKind) -> ResourceKind:
-    """Return a kind in its storage version, which may not be served."""
-    conversion = kind.custom and kind.custom.conversion
+def _storage_kind(kind: ResourceKind) -> ResourceKind:
+    """Return a kind in its storage version, which need not be served."""
+    conversion = None if kind.custom is None else kind.custom.conversion
     return replace(kind, version=conversion.storage_version) if conversion else kind
 
 
 class VersionedStore(DelegatingStore):
-    """The objects of one kind. Other keys are as in the store."""
+    """Converts the objects of one kind for one request. Other keys pass through."""
 
     def __init__(self, store: Store, kind: ResourceKind, converter: Converter) -> None:
         super().__init__(store)
         self._kind = kind
-        self._root = kind.key_prefix.encode()
+        self._key_prefix = kind.key_prefix.encode()
         self._converter = converter
         self._written: Object | None = None
-        self.has_old = False
+        self.needs_migration = False
         """Whether a row was read that is not in the storage version."""
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read keys; see `Store.range`."""
-        return await self._shown(await self._store.range(request))
+        return await self._to_served_version(await self._store.range(request))
 
     async def txn(self, request: Txn) -> TxnResult:
         """Evaluate a transaction; see `Store.txn`."""
-        success = tuple([await self._stored(one) for one in request.success])
-        answer = await self._store.txn(msgspec.structs.replace(request, success=success))
+        success = tuple(
+            [await self._to_storage_version(operation) for operation in request.success]
+        )
+        result = await self._store.txn(msgspec.structs.replace(request, success=success))
         results: list[OperationResult] = [
-            await self._shown(one) if isinstance(one, RangeResult) else one
-            for one in answer.results
+            await self._to_served_version(part) if isinstance(part, RangeResult) else part
+            for part in result.results
         ]
-        return msgspec.structs.replace(answer, results=tuple(results))
+        return msgspec.structs.replace(result, results=tuple(results))
 
-    async def _stored(self, operation: Operation) -> Operation:
-        if not isinstance(operation, Put) or not operation.key.startswith(self._root):
+    async def _to_storage_version(self, operation: Operation) -> Operation:
+        if not isinstance(operation, Put) or not operation.key.startswith(self._key_prefix):
             return operation
-        kind = _stored_kind(self._kind)
+        kind = _storage_kind(self._kind)
         item = msgspec.json.decode(operation.value)
         (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
         self._written = item
         return msgspec.structs.replace(operation, value=encode(kind, item))
 
     async def written(self, revision: str) -> Object:
-        """Return the object that was written last, as a read returns it. Raises `Refused`."""
+        """Convert the last written object back to the requested version. Raises `StatusError`."""
         version = self._kind.api_version
         (item,) = await self._converter.convert(self._kind, [self._written or {}], version)
         item["metadata"]["resourceVersion"] = revision
         return item
 
-    async def _shown(self, found: RangeResult) -> RangeResult:
-        own = [row for row in found.kvs if row.key.startswith(self._root) and row.value]
-        stored = _stored_kind(self._kind)
-        self.has_old = self.has_old or not all(is_in_version(stored, row.value) for row in own)
-        if len(own) < len(found.kvs):
-            return found
-        rows = await rows_in_version(self._kind, found.kvs, self._converter)
-        return msgspec.structs.replace(found, kvs=tuple(rows))
+    async def _to_served_version(self, result: RangeResult) -> RangeResult:
+        rows_of_kind = [
+            row for row in result.kvs if row.key.startswith(self._key_prefix) and row.value
+        ]
+        storage_kind = _storage_kind(self._kind)
+        self.needs_migration = self.needs_migration or not all(
+            is_in_version(storage_kind, row.value) for row in rows_of_kind
+        )
+        if len(rows_of_kind) < len(result.kvs):
+            return result
+        rows = await rows_in_version(self._kind, result.kvs, self._converter)
+        return msgspec.structs.replace(result, kvs=tuple(rows))

@@ -1,14 +1,21 @@
-"""The two versions of events: `v1`, in which they are stored, and `events.k8s.io/v1`."""
+"""Converts the built-in kinds that are served in two versions to and from their storage version.
+
+Events are stored as core `v1`. `events.k8s.io/v1` has the same fields under other names.
+
+HorizontalPodAutoscalers are stored as `autoscaling/v2`. `autoscaling/v1` has only a CPU target and
+shows the other fields in annotations. Writes to these annotations are ignored, so an update through
+`v1` keeps the other metrics.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
 
 EVENTS_GROUP: Final = "events.k8s.io"
 EVENTS_GROUP_FIELDS: Final = {
@@ -20,23 +27,29 @@ EVENTS_GROUP_FIELDS: Final = {
     "count": "deprecatedCount",
     "reportingComponent": "reportingController",
 }
-_STORED_NAMES: Final = {newer: name for name, newer in EVENTS_GROUP_FIELDS.items()}
-_OMITTED: Final = ("reportingController", "reportingInstance")
-"""What the newer version omits if it is empty."""
+"""Maps the fields of a core Event to their names in `events.k8s.io`."""
+_CORE_FIELDS: Final = {name: core for core, name in EVENTS_GROUP_FIELDS.items()}
+_OMITTED_IF_EMPTY: Final = ("reportingController", "reportingInstance")
+_ANNOTATION_PREFIX: Final = "autoscaling.alpha.kubernetes.io/"
+_V2_ANNOTATIONS: Final = tuple(
+    f"{_ANNOTATION_PREFIX}{name}"
+    for name in ("metrics", "behavior", "current-metrics", "conditions")
+)
+_DEFAULT_CPU_PERCENT: Final = 80
 
 
 def event_from_core(event: Object) -> Object:
-    """Return a stored event in the newer version."""
+    """Convert a core `v1` Event to `events.k8s.io/v1`."""
     return {
         EVENTS_GROUP_FIELDS.get(name, name): value
         for name, value in event.items()
-        if value or EVENTS_GROUP_FIELDS.get(name, name) not in _OMITTED
+        if value or EVENTS_GROUP_FIELDS.get(name, name) not in _OMITTED_IF_EMPTY
     }
 
 
 def event_to_core(event: Object) -> Object:
-    """Return an event of the newer version as it is stored."""
-    renamed = {_STORED_NAMES.get(name, name): value for name, value in event.items()}
+    """Convert an `events.k8s.io/v1` Event to core `v1`."""
+    renamed = {_CORE_FIELDS.get(name, name): value for name, value in event.items()}
     return {
         **renamed,
         **{name: renamed.get(name, "") for name in ("reportingComponent", "reportingInstance")},
@@ -44,108 +57,111 @@ def event_to_core(event: Object) -> Object:
 
 
 def core_event_field(name: str) -> str:
-    """Return the stored name of a field in a selector: `regarding.name`."""
+    """Convert the path in a field selector: `regarding.name` to `involvedObject.name`."""
     first, dot, rest = name.partition(".")
-    return f"{_STORED_NAMES.get(first, first)}{dot}{rest}"
-
-
-# MERGED The two versions of autoscalers: `v2`, in which they are stored, and `v1`.
-# MERGED
-# MERGED `v1` only has a target for the processor time. Annotations show the rest to its clients; what they
-# MERGED write there has no effect, so an update by such a client keeps the other metrics.
-
-_ANNOTATION_PREFIX: Final = "autoscaling.alpha.kubernetes.io/"
-_SHOWN: Final = tuple(
-    f"{_ANNOTATION_PREFIX}{name}"
-    for name in ("metrics", "behavior", "current-metrics", "conditions")
-)
-_USUAL_PERCENT: Final = 80
+    return f"{_CORE_FIELDS.get(first, first)}{dot}{rest}"
 
 
 def is_v1_autoscaler(kind: ResourceKind) -> bool:
-    """Return whether a kind is that of autoscalers in the older version."""
+    """Return whether a kind is the `autoscaling/v1` HorizontalPodAutoscaler."""
     return (kind.group, kind.version) == ("autoscaling", "v1")
 
 
-def autoscaler_to_v1(item: Object) -> Object:
-    """Return a stored autoscaler in the older version."""
-    spec, status = {**item["spec"]}, {**item.get("status", {})}
+def autoscaler_to_v1(autoscaler: Object) -> Object:
+    """Convert a HorizontalPodAutoscaler from `autoscaling/v2` to `autoscaling/v1`."""
+    spec, status = {**autoscaler["spec"]}, {**autoscaler.get("status", {})}
     metrics, behavior = spec.pop("metrics", []), spec.pop("behavior", None)
-    others = [metric for metric in metrics if not _is_cpu(metric)]
-    if len(others) < len(metrics):
-        cpu = next(metric for metric in metrics if _is_cpu(metric))
+    other_metrics = [metric for metric in metrics if not _is_cpu_utilization(metric)]
+    if len(other_metrics) < len(metrics):
+        cpu = next(metric for metric in metrics if _is_cpu_utilization(metric))
         target = cpu["resource"]["target"]["averageUtilization"]
         spec["targetCPUUtilizationPercentage"] = target
     current, conditions = status.pop("currentMetrics", []), status.pop("conditions", [])
     for metric in current:
-        found = metric.get("resource") or {}
-        if found.get("name") == "cpu" and "averageUtilization" in found["current"]:
-            status["currentCPUUtilizationPercentage"] = found["current"]["averageUtilization"]
-    shown = (
-        [_older_metric(metric, "target") for metric in others],
+        resource = metric.get("resource") or {}
+        if resource.get("name") == "cpu" and "averageUtilization" in resource["current"]:
+            status["currentCPUUtilizationPercentage"] = resource["current"]["averageUtilization"]
+    v2_values = (
+        [_metric_to_v1(metric, "target") for metric in other_metrics],
         behavior and _capitalized(behavior),
-        [_older_metric(metric, "current") for metric in current],
+        [_metric_to_v1(metric, "current") for metric in current],
         conditions,
     )
-    texts = {
+    annotations = {
         name: msgspec.json.encode(value).decode()
-        for name, value in zip(_SHOWN, shown, strict=True)
+        for name, value in zip(_V2_ANNOTATIONS, v2_values, strict=True)
         if value
     }
-    metadata = {**item["metadata"]}
-    if texts:
-        metadata["annotations"] = {**metadata.get("annotations", {}), **texts}
-    return {**item, "metadata": metadata, "spec": spec, **({"status": status} if status else {})}
+    metadata = {**autoscaler["metadata"]}
+    if annotations:
+        metadata["annotations"] = {**metadata.get("annotations", {}), **annotations}
+    return {
+        **autoscaler,
+        "metadata": metadata,
+        "spec": spec,
+        **({"status": status} if status else {}),
+    }
 
 
-def autoscaler_from_v1(item: Object, before: Object | None = None) -> Object:
-    """Return an autoscaler of the older version as it is stored, with the rest from `before`."""
-    spec, known = {**item["spec"]}, before or {"spec": {}}
+def autoscaler_from_v1(autoscaler: Object, old: Object | None = None) -> Object:
+    """Convert a HorizontalPodAutoscaler to `v2`, keeping the fields of `old` that `v1` lacks."""
+    spec, stored = {**autoscaler["spec"]}, old or {"spec": {}}
     percent = spec.pop("targetCPUUtilizationPercentage", None)
-    metrics = [metric for metric in known["spec"].get("metrics", ()) if not _is_cpu(metric)]
+    metrics = [
+        metric for metric in stored["spec"].get("metrics", ()) if not _is_cpu_utilization(metric)
+    ]
     if percent is not None or not metrics:
-        target = {"type": "Utilization", "averageUtilization": percent or _USUAL_PERCENT}
+        target = {"type": "Utilization", "averageUtilization": percent or _DEFAULT_CPU_PERCENT}
         metrics.append({"type": "Resource", "resource": {"name": "cpu", "target": target}})
     spec["metrics"] = metrics
-    if "behavior" in known["spec"]:
-        spec["behavior"] = known["spec"]["behavior"]
-    status = {**known.get("status", {}), **item.get("status", {})}
+    if "behavior" in stored["spec"]:
+        spec["behavior"] = stored["spec"]["behavior"]
+    status = {**stored.get("status", {}), **autoscaler.get("status", {})}
     status.pop("currentCPUUtilizationPercentage", None)
-    metadata = {**item["metadata"]}
+    metadata = {**autoscaler["metadata"]}
     annotations = metadata.pop("annotations", {})
-    if kept := {name: text for name, text in annotations.items() if name not in _SHOWN}:
+    if kept := {name: value for name, value in annotations.items() if name not in _V2_ANNOTATIONS}:
         metadata["annotations"] = kept
-    return {**item, "metadata": metadata, "spec": spec, **({"status": status} if status else {})}
+    return {
+        **autoscaler,
+        "metadata": metadata,
+        "spec": spec,
+        **({"status": status} if status else {}),
+    }
 
 
-def _is_cpu(metric: Object) -> bool:
-    """Return whether the older version has a field for a metric."""
-    found = metric.get("resource") or {}
-    return found.get("name") == "cpu" and "averageUtilization" in found["target"]
+def _is_cpu_utilization(metric: Object) -> bool:
+    """Return whether a metric maps to `targetCPUUtilizationPercentage`."""
+    resource = metric.get("resource") or {}
+    return resource.get("name") == "cpu" and "averageUtilization" in resource["target"]
 
 
-def _older_metric(metric: Object, side: str) -> Object:
-    """Return a metric, or with `current` its status, in the names of the older version."""
-    kind = metric["type"]
-    field = f"{kind[:1].lower()}{kind[1:]}"
+def _metric_to_v1(metric: Object, side: str) -> Object:
+    """Convert a metric's spec (`side` is "target") or status ("current") to the `v1` names."""
+    metric_type = metric["type"]
+    field = f"{metric_type[:1].lower()}{metric_type[1:]}"
     if field not in metric:
         return metric
     source = {**metric[field]}
-    values, named = source.pop(side), source.pop("metric", {})
-    about = source.pop("describedObject", None)
-    if named:
-        source["metricName"] = named["name"]
-    if "selector" in named:
-        source["metricSelector" if kind == "External" else "selector"] = named["selector"]
+    values, identifier = source.pop(side), source.pop("metric", {})
+    described = source.pop("describedObject", None)
+    if identifier:
+        source["metricName"] = identifier["name"]
+    if "selector" in identifier:
+        source["metricSelector" if metric_type == "External" else "selector"] = identifier[
+            "selector"
+        ]
     for name, value in values.items():
         if name != "type":
-            is_own = kind == "Object" and name == "averageValue"
-            source[name if is_own else f"{side}{name[:1].upper()}{name[1:]}"] = value
-    return {"type": kind, field: {**source, **({"target": about} if about else {})}}
+            keeps_name = metric_type == "Object" and name == "averageValue"
+            source[name if keeps_name else f"{side}{name[:1].upper()}{name[1:]}"] = value
+    return {"type": metric_type, field: {**source, **({"target": described} if described else {})}}
 
 
-def _capitalized(value: Any) -> Any:  # noqa: ANN401 - any JSON
-    """Return JSON whose fields begin with capital letters, as Kubernetes writes this annotation."""
+def _capitalized(value: JsonValue) -> JsonValue:
+    """Capitalize all field names, as Kubernetes does in the `behavior` annotation."""
     if isinstance(value, dict):
-        return {f"{name[:1].upper()}{name[1:]}": _capitalized(one) for name, one in value.items()}
-    return [_capitalized(one) for one in value] if isinstance(value, list) else value
+        return {
+            f"{name[:1].upper()}{name[1:]}": _capitalized(child) for name, child in value.items()
+        }
+    return [_capitalized(element) for element in value] if isinstance(value, list) else value

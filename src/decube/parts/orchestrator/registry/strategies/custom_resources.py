@@ -1,93 +1,94 @@
-"""The rules of the objects of a custom kind."""
+"""The strategy of custom resources, like `customResourceStrategy`."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.custom.json_path import find_values
 from decube.parts.orchestrator.registry.custom.schema.object_validation import (
-    NEW,
-    Checker,
-    check_lists,
-    check_objects,
+    NO_OLD_VALUE,
+    SchemaValidator,
+    validate_embedded_resources,
+    validate_list_types,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_field
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomType
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import JsonValue
 
 _GO_TYPES: Final = {str: "string", float: "float64", bool: "bool", list: "[]interface {}"}
 _REPLICAS_MAX: Final = 2**31 - 1
 
 
-class CustomResourceStrategy(Strategy):
-    """The rules of a custom kind."""
+class CustomResourceStrategy(Strategy[Object]):
+    """Validates custom resources against the schema and subresources of their CRD."""
 
     def __init__(self, custom: CustomType) -> None:
         self._custom = custom
         self.status_bumps_generation = not custom.has_status
 
-    def prepare_for_create(self, item: Object) -> None:
-        """Remove the status, if it has an URL of its own."""
+    def prepare_for_create(self, obj: Object) -> None:
+        """Drop `status` if it is a subresource."""
         if self._custom.has_status:
-            item.pop("status", None)
+            obj.pop("status", None)
 
-    def prepare_for_update(self, item: Object, before: Object) -> None:
-        """Keep the status, if it has an URL of its own."""
+    def prepare_for_update(self, obj: Object, old: Object) -> None:
+        """Keep the old `status` if it is a subresource."""
         if self._custom.has_status:
-            copy_field(item, before, "status")
+            copy_field(obj, old, "status")
 
-    def prepare_for_status_update(self, item: Object, before: Object) -> None:
-        """Keep everything but the status."""
-        status: Any = item.get("status")
-        super().prepare_for_status_update(item, before)
+    def prepare_for_status_update(self, obj: Object, old: Object) -> None:
+        """Reset every field but `status`, which may be missing or have any type."""
+        status: JsonValue = obj.get("status")
+        super().prepare_for_status_update(obj, old)
         if status is None:
-            del item["status"]
+            del obj["status"]
         else:
-            item["status"] = status
+            obj["status"] = status
 
-    def validate_create(self, item: Object, causes: FieldErrors) -> None:
-        """Check a new object."""
+    def validate_create(self, obj: Object, errors: FieldErrors) -> None:
+        """Validate a new object against the schema."""
         schema = compiled_schema(self._custom).root
-        Checker(causes).check(item, schema.source)
-        self._check_scale(item, causes)
-        check_objects(item, schema, "", causes)
-        check_lists(item, schema, "", causes)
+        SchemaValidator(errors).validate(obj, schema.source)
+        self._validate_scale(obj, errors)
+        validate_embedded_resources(obj, schema, "", errors)
+        validate_list_types(obj, schema, "", errors)
 
-    def validate_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check a changed object. What was wrong before can stay."""
-        schema, faults = compiled_schema(self._custom).root, FieldErrors()
-        Checker(causes).check(item, schema.source, old=before)
-        self._check_scale(item, causes)
-        check_objects(item, schema, "", causes)
-        check_lists(before, schema, "", faults)
-        if not faults:
-            check_lists(item, schema, "", causes)
+    def validate_update(self, obj: Object, old: Object, errors: FieldErrors) -> None:
+        """Validate an update with ratcheting: values that were invalid before may stay so."""
+        schema, old_errors = compiled_schema(self._custom).root, FieldErrors()
+        SchemaValidator(errors).validate(obj, schema.source, old=old)
+        self._validate_scale(obj, errors)
+        validate_embedded_resources(obj, schema, "", errors)
+        validate_list_types(old, schema, "", old_errors)
+        if not old_errors:
+            validate_list_types(obj, schema, "", errors)
 
-    def validate_status_update(self, item: Object, before: Object, causes: FieldErrors) -> None:
-        """Check a changed status."""
+    def validate_status_update(self, obj: Object, old: Object, errors: FieldErrors) -> None:
+        """Validate an update of `status` against its part of the schema."""
         schema = compiled_schema(self._custom).root.fields.get("status")
-        if schema is not None and "status" in item:
-            old = before.get("status", NEW)
-            Checker(causes, "status").check(item["status"], schema.source, old=old)
-            check_lists(item["status"], schema, "status", causes)
-        self._check_scale(item, causes)
+        if schema is not None and "status" in obj:
+            old_status = old.get("status", NO_OLD_VALUE)
+            SchemaValidator(errors, "status").validate(obj["status"], schema.source, old=old_status)
+            validate_list_types(obj["status"], schema, "status", errors)
+        self._validate_scale(obj, errors)
 
-    def _check_scale(self, item: Object, causes: FieldErrors) -> None:
+    def _validate_scale(self, obj: Object, errors: FieldErrors) -> None:
         scale = self._custom.scale
         if scale is None:
             return
         for path in (scale.spec_replicas_path, scale.status_replicas_path):
-            for number in find_values(item, path):
-                if type(number) is not int:
-                    kind = _GO_TYPES.get(type(number), "map[string]interface {}")
-                    text = f"{path} accessor error: {number} is of the type {kind}, expected int64"
-                    causes.invalid(path, 0, text)
-                elif number < 0:
-                    causes.invalid(path, number, "should be a non-negative integer")
-                elif number > _REPLICAS_MAX:
-                    text = f"should be less than or equal to {_REPLICAS_MAX}"
-                    causes.invalid(path, number, text)
+            for replicas in find_values(obj, path):
+                if type(replicas) is not int:
+                    go_type = _GO_TYPES.get(type(replicas), "map[string]interface {}")
+                    detail = f"{path} accessor error: {replicas} is of the type {go_type}, expected int64"
+                    errors.invalid(path, 0, detail)
+                elif replicas < 0:
+                    errors.invalid(path, replicas, "should be a non-negative integer")
+                elif replicas > _REPLICAS_MAX:
+                    detail = f"should be less than or equal to {_REPLICAS_MAX}"
+                    errors.invalid(path, replicas, detail)

@@ -1,11 +1,13 @@
-"""Where a webhook is: the address for its URL or Service.
+"""Posts a review to a webhook's `clientConfig`, each time over a new connection.
 
-Only users who may write webhook configurations choose a URL, so it can also lead to this machine.
-Its link-local, multicast and special addresses and the metadata services of clouds are refused. The
-endpoints of a Service can have other authors, so loopback addresses are refused for these, too.
-Simulated pods have invented addresses, which can belong to real machines: they get no requests.
+A pod is reached through the agent of its node, so the server needs no route to pods. If that agent
+is not connected to this server, the server dials the address itself.
 
-An endpoint counts as a pod only if the pod is in the namespace of the Service and has that address.
+Only users who may write webhook configurations choose a URL, so it may point to loopback.
+Link-local, multicast and other special addresses and cloud metadata services are rejected. Others
+can write the endpoints of a Service, so loopback is rejected for these too. Simulated pods have
+invented addresses that real machines may own, and get no requests. An endpoint counts as a pod only
+if that pod is in the Service's namespace and has the address.
 """
 
 from __future__ import annotations
@@ -32,6 +34,8 @@ from decube.parts.orchestrator.model.kinds import (
     NODES,
     PODS,
     SERVICES,
+    ObjectT,
+    ResourceKind,
 )
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
@@ -42,86 +46,104 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from decube.client.http_client import Response
+    from decube.parts.orchestrator.model.api import (
+        Endpoint,
+        EndpointSlice,
+        Pod,
+        ServiceReference,
+        WebhookClientConfig,
+    )
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cache.listers import Listers
 
-_PORT: Final = 443
-_THIS_MACHINE: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
+_HTTPS_PORT: Final = 443
+_LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
 
 
-_AUTHORITIES_MAX: Final = 64
-_LATE: Final = "context deadline exceeded"
+_TLS_CONTEXTS_MAX: Final = 64
+_DEADLINE_EXCEEDED: Final = "context deadline exceeded"
 _NOT_FOUND: Final = 404
 _SUCCESS: Final = range(200, 300)
 
 
 class WebhookFailed(Exception):
-    """A webhook that could not be called, or whose answer is invalid."""
+    """A webhook could not be called, or its response is invalid. `failurePolicy` then decides."""
 
 
 class PodTunnels(Protocol):
     """Connections to pods through the agents of their nodes."""
 
-    def open(self, pod: Object, port: int) -> AbstractAsyncContextManager[socket.socket | None]:
-        """Yield a connection, or None without an agent. Raises `Unavailable`."""
+    def open(self, pod: Pod, port: int) -> AbstractAsyncContextManager[socket.socket | None]:
+        """Connect to a pod, or yield None if its agent is not connected. Raises `Unavailable`."""
         ...
 
 
-class Place(NamedTuple):
-    """An address, the name in the server's certificate, and the path.
+class ClusterReader(Protocol):
+    """The cached reads and the tunnels with which Services are resolved; `Listers` has them."""
 
-    `url` is for messages. `pod` is the pod with this address, if there is one.
-    """
+    tunnels: PodTunnels | None
+
+    async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT | None:
+        """Return an object, None if it does not exist."""
+        ...
+
+    async def all(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
+        """Return the objects of a kind in a namespace."""
+        ...
+
+
+class WebhookTarget(NamedTuple):
+    """A resolved webhook. `name` is the TLS server name, and `url` appears in error messages."""
 
     address: str
     port: int
     name: str
     path: str
     url: str
-    pod: Object | None = None
+    pod: Pod | None = None
 
 
-async def post(config: Object, review: Object, timeout_s: int, known: Listers) -> bytes:
-    """Send a review to the server of a `clientConfig`, and return its answer.
-
-    Raises `WebhookFailed`.
-    """
-    place = await place_of(config, known)
-    url = f"{place.url}?timeout={timeout_s}s"
-    context = _trusting(config.get("caBundle") or "")
-    to = Destination(
-        f"{place.name}:{place.port}", place.address, place.port, "", context, None, place.name
+async def post_review(
+    config: WebhookClientConfig, review: Object, timeout_s: int, listers: ClusterReader
+) -> bytes:
+    """POST a review to a webhook and return the response body. Raises `WebhookFailed`."""
+    target = await _resolve(config, listers)
+    url = f"{target.url}?timeout={timeout_s}s"
+    context = _tls_context(config.get("caBundle") or "")
+    destination = Destination(
+        f"{target.name}:{target.port}", target.address, target.port, "", context, None, target.name
     )
-    sent = Request("POST", f"{place.path}?timeout={timeout_s}s", msgspec.json.encode(review))
+    request = Request("POST", f"{target.path}?timeout={timeout_s}s", msgspec.json.encode(review))
     try:
-        async with asyncio.timeout(timeout_s), _tunnel(place, known) as tunnel:
-            with closing(HttpClient(to, tunnel)) as client:
-                answer = await client.send(sent, token="", timeout_s=timeout_s)
+        async with asyncio.timeout(timeout_s), _tunnel(target, listers) as tunnel:
+            with closing(HttpClient(destination, tunnel)) as client:
+                response = await client.send(request, token="", timeout_s=timeout_s)
     except TimeoutError as error:
-        raise unreachable(url, _LATE) from error
+        raise _call_failed(url, _DEADLINE_EXCEEDED) from error
     except DecubeError as error:
-        is_late = isinstance(error.__cause__, TimeoutError)
-        raise unreachable(url, _LATE if is_late else error.message) from error
-    if answer.status not in _SUCCESS:
-        raise WebhookFailed(f"failed to call webhook: {_refusal(answer)}")
-    return answer.body
+        is_timeout = isinstance(error.__cause__, TimeoutError)
+        raise _call_failed(url, _DEADLINE_EXCEEDED if is_timeout else error.message) from error
+    if response.status not in _SUCCESS:
+        raise WebhookFailed(f"failed to call webhook: {_http_error_message(response)}")
+    return response.body
 
 
-def _tunnel(place: Place, known: Listers) -> AbstractAsyncContextManager[socket.socket | None]:
-    if place.pod is None or known.tunnels is None:
+def _tunnel(
+    target: WebhookTarget, listers: ClusterReader
+) -> AbstractAsyncContextManager[socket.socket | None]:
+    if target.pod is None or listers.tunnels is None:
         return nullcontext()
-    return known.tunnels.open(place.pod, place.port)
+    return listers.tunnels.open(target.pod, target.port)
 
 
-@lru_cache(_AUTHORITIES_MAX)
-def _trusting(authority: str) -> ssl.SSLContext:
-    """Return a context that trusts the CA in a `caBundle`, or those of the system without one.
+@lru_cache(_TLS_CONTEXTS_MAX)
+def _tls_context(ca_bundle: str) -> ssl.SSLContext:
+    """Return a TLS context that trusts a `caBundle`, or the system's CAs if it is empty.
 
-    Kubernetes also accepts certificates without some extensions, and a bundle that has only the
-    certificate of the server.
+    Like Go, it accepts certificates that lack some extensions, and a bundle with only the server's
+    own certificate.
     """
     try:
-        text = base64.b64decode(authority).decode()
+        text = base64.b64decode(ca_bundle).decode()
         context = ssl.create_default_context(cadata=text or None)
     except (ValueError, ssl.SSLError) as error:
         text = f"could not get REST client: unable to load root certificates: {error}"
@@ -131,96 +153,105 @@ def _trusting(authority: str) -> ssl.SSLContext:
     return context
 
 
-def _refusal(answer: Response) -> str:
-    """Return what an HTTP status means, in the words of Kubernetes' client."""
-    if answer.status == _NOT_FOUND:
+def _http_error_message(response: Response) -> str:
+    """Describe an HTTP error status in the words of client-go."""
+    if response.status == _NOT_FOUND:
         return "the server could not find the requested resource"
-    text = answer.body[:1024].decode(errors="replace").strip() or "unknown"
-    return f'an error on the server ("{text}") has prevented the request from succeeding'
+    body = response.body[:1024].decode(errors="replace").strip() or "unknown"
+    return f'an error on the server ("{body}") has prevented the request from succeeding'
 
 
-async def place_of(config: Object, known: Listers) -> Place:
-    """Return where the requests for a `clientConfig` go. Raises `WebhookFailed`."""
+async def _resolve(config: WebhookClientConfig, listers: ClusterReader) -> WebhookTarget:
+    """Resolve the `url` or `service` of a `clientConfig`. Raises `WebhookFailed`."""
     if service := config.get("service"):
-        port = service.get("port") or _PORT
+        port = service.get("port") or _HTTPS_PORT
         name = f"{service['name']}.{service['namespace']}.svc"
         path = "/" + (service.get("path") or "").lstrip("/")
         url = f"https://{name}:{port}{path}"
-        address, target, pod = await _endpoint_of(service, port, known, url)
-        return Place(address, target, name, path, url, pod)
+        address, target_port, pod = await _pick_endpoint(service, port, listers, url)
+        return WebhookTarget(address, target_port, name, path, url, pod)
     url = config["url"]
     parts = urlsplit(url)
-    name, port = parts.hostname or "", parts.port or _PORT
+    name, port = parts.hostname or "", parts.port or _HTTPS_PORT
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
+        address_infos = await asyncio.get_running_loop().getaddrinfo(
+            name, port, type=socket.SOCK_STREAM
+        )
     except OSError as error:
-        raise unreachable(url, f"lookup {name}: {system_reason(error)}") from error
-    address = permitted((one[4][0] for one in found), url, is_url=True)
-    return Place(address, port, name, parts.path or "/", url)
+        raise _call_failed(url, f"lookup {name}: {system_reason(error)}") from error
+    address = first_allowed_address((info[4][0] for info in address_infos), url, is_url=True)
+    return WebhookTarget(address, port, name, parts.path or "/", url)
 
 
-def permitted(addresses: Iterable[str | int], url: str, *, is_url: bool) -> str:
-    """Return the first address to which requests may go. Raises `WebhookFailed`."""
-    refusals = []
+def first_allowed_address(addresses: Iterable[str | int], url: str, *, is_url: bool) -> str:
+    """Return the first address that webhooks may use. Raises `WebhookFailed` if there is none."""
+    rejections = []
     for address in map(str, addresses):
-        allowed = _THIS_MACHINE if is_url else ()
+        allowed = _LOOPBACK if is_url else ()
         reason = refusal_of(read_address(address), allowed)
         if not reason:
             return address
-        refusals.append(f"{address} is {reason}, to which this server sends nothing")
-    raise unreachable(url, ", ".join(refusals))
+        rejections.append(f"{address} is {reason}, to which this server sends nothing")
+    raise _call_failed(url, ", ".join(rejections))
 
 
-async def _endpoint_of(
-    service: Object, port: int, known: Listers, url: str
-) -> tuple[str, int, Object | None]:
-    """Return the address, port and pod of a random endpoint. Raises `WebhookFailed`."""
-    namespace, name = service["namespace"], service["name"]
-    found = await known.get(SERVICES, namespace, name)
-    if found is None:
-        raise unreachable(url, f'service "{name}" not found')
-    wanted = next((one for one in found["spec"].get("ports") or () if one["port"] == port), None)
-    if wanted is None:
-        raise unreachable(url, f'no service port {port} found for service "{name}"')
+async def _pick_endpoint(
+    reference: ServiceReference, port: int, listers: ClusterReader, url: str
+) -> tuple[str, int, Pod | None]:
+    """Pick a random ready endpoint of a Service. Return its address, port and pod, if any."""
+    namespace, name = reference["namespace"], reference["name"]
+    service = await listers.get(SERVICES, namespace, name)
+    if service is None:
+        raise _call_failed(url, f'service "{name}" not found')
+    service_port = next(
+        (
+            candidate
+            for candidate in service["spec"].get("ports") or ()
+            if candidate["port"] == port
+        ),
+        None,
+    )
+    if service_port is None:
+        raise _call_failed(url, f'no service port {port} found for service "{name}"')
     slices = [
-        one
-        for one in await known.all(ENDPOINT_SLICES, namespace)
-        if one["metadata"].get("labels", {}).get(SERVICE_NAME) == name
+        endpoint_slice
+        for endpoint_slice in await listers.all(ENDPOINT_SLICES, namespace)
+        if endpoint_slice["metadata"].get("labels", {}).get(SERVICE_NAME) == name
     ]
-    ready = list(_ready(slices, wanted.get("name") or ""))
+    ready = list(_ready_endpoints(slices, service_port.get("name") or ""))
     if not ready:
-        raise unreachable(url, f'no endpoints available for service "{name}"')
-    endpoint, target = secrets.choice(ready)
-    pod = await _pod_of(endpoint, namespace, known)
+        raise _call_failed(url, f'no endpoints available for service "{name}"')
+    endpoint, target_port = secrets.choice(ready)
+    pod = await _pod_of(endpoint, namespace, listers)
     node_name = (endpoint if pod is None else pod["spec"]).get("nodeName")
-    node = await known.get(NODES, "", node_name) if node_name else None
+    node = await listers.get(NODES, "", node_name) if node_name else None
     if node is not None and is_simulated(node):
-        text = f'service "{name}" leads to a simulated pod, to which this server sends nothing'
-        raise unreachable(url, text)
-    return permitted(endpoint["addresses"][:1], url, is_url=False), target, pod
+        message = f'service "{name}" leads to a simulated pod, to which this server sends nothing'
+        raise _call_failed(url, message)
+    return first_allowed_address(endpoint["addresses"][:1], url, is_url=False), target_port, pod
 
 
-async def _pod_of(endpoint: Object, namespace: str, known: Listers) -> Object | None:
-    """Return the pod that an endpoint stands for, if any."""
+async def _pod_of(endpoint: Endpoint, namespace: str, listers: ClusterReader) -> Pod | None:
+    """Return the pod in an endpoint's `targetRef`, if it really has the endpoint's address."""
     reference = endpoint.get("targetRef") or {}
     if reference.get("kind") != "Pod" or not reference.get("name"):
         return None
-    pod = await known.get(PODS, namespace, reference["name"])
+    pod = await listers.get(PODS, namespace, reference["name"])
     address = None if pod is None else pod.get("status", {}).get("podIP")
     return pod if address == endpoint["addresses"][0] else None
 
 
-def _ready(slices: list[Object], port_name: str) -> Iterator[tuple[Object, int]]:
-    """Return the endpoints that are ready, each with its port."""
-    for one in slices:
-        for port in one.get("ports") or ():
+def _ready_endpoints(slices: list[EndpointSlice], port_name: str) -> Iterator[tuple[Endpoint, int]]:
+    """Yield each ready endpoint with the number of the named port."""
+    for endpoint_slice in slices:
+        for port in endpoint_slice.get("ports") or ():
             if (port.get("name") or "") != port_name or not port.get("port"):
                 continue
-            for endpoint in one.get("endpoints") or ():
+            for endpoint in endpoint_slice.get("endpoints") or ():
                 if endpoint.get("conditions", {}).get("ready", True):
                     yield endpoint, port["port"]
 
 
-def unreachable(url: str, reason: str) -> WebhookFailed:
-    """Return the failure of a request."""
+def _call_failed(url: str, reason: str) -> WebhookFailed:
+    """Return the error for a request that got no response, worded like Go's HTTP client."""
     return WebhookFailed(f'failed to call webhook: Post "{url}": {reason}')

@@ -1,7 +1,4 @@
-"""Converts custom objects between the versions of their kind, by the webhook of its definition.
-
-A kind without such a webhook has versions that differ only in their names.
-"""
+"""Converts custom resources between versions by calling the CRD's conversion webhook."""
 
 from __future__ import annotations
 
@@ -11,61 +8,78 @@ import msgspec
 
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed, post
+from decube.parts.orchestrator.registry.webhooks.client import (
+    ClusterReader,
+    WebhookFailed,
+    post_review,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cache.listers import Listers
 
 _TIMEOUT_S: Final = 30
-_VERSIONS: Final = ("v1", "v1beta1")
-_FIXED: Final = ("name", "namespace", "uid")
-_CHANGEABLE: Final = ("labels", "annotations")
+_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
+_IMMUTABLE_METADATA: Final = ("name", "namespace", "uid")
+_MUTABLE_METADATA: Final = ("labels", "annotations")
 
 
-class _Response(msgspec.Struct, rename="camel"):
+class _ConversionResponse(msgspec.Struct, rename="camel"):
     uid: str = ""
     result: dict[str, Any] = {}
     converted_objects: list[dict[str, Any]] = []
 
 
-class _Review(msgspec.Struct, rename="camel"):
+class _ConversionReview(msgspec.Struct, rename="camel"):
     api_version: str = ""
     kind: str = ""
-    response: _Response | None = None
+    response: _ConversionResponse | None = None
 
 
-_DECODER: Final = msgspec.json.Decoder(_Review)
+_DECODER: Final = msgspec.json.Decoder(_ConversionReview)
 
 
 class Converter:
-    """Asks the webhooks."""
+    """Converts custom resources between versions, like `webhookConverter`."""
 
-    def __init__(self, known: Listers) -> None:
-        self._known = known
+    def __init__(self, listers: ClusterReader) -> None:
+        self._listers = listers
         self._ids = RandomIds()
 
-    async def convert(self, kind: ResourceKind, items: list[Object], version: str) -> list[Object]:
-        """Return objects with another `apiVersion`. Raises `StatusError`."""
+    async def convert(
+        self, kind: ResourceKind, items: list[Object], api_version: str
+    ) -> list[Object]:
+        """Return the objects converted to an `apiVersion`. Raises `StatusError`."""
         conversion = None if kind.custom is None else kind.custom.conversion
-        old = [item for item in items if item["apiVersion"] != version]
-        if conversion is None or not old:
-            return [{**item, "apiVersion": version} for item in items]
-        about = f"{old[0]['apiVersion']}, Kind={kind.kind}"
+        unconverted = [item for item in items if item["apiVersion"] != api_version]
+        if conversion is None or not unconverted:
+            return [{**item, "apiVersion": api_version} for item in items]
+        source = f"{unconverted[0]['apiVersion']}, Kind={kind.kind}"
         try:
-            found = await self._ask(conversion.webhook, old, version)
-            new = iter([_checked(*pair, version) for pair in zip(old, found, strict=True)])
+            responses = await self._call_webhook(conversion.webhook, unconverted, api_version)
+            converted = iter(
+                [
+                    _restore_metadata(*pair, api_version)
+                    for pair in zip(unconverted, responses, strict=True)
+                ]
+            )
         except WebhookFailed as error:
             reason = str(error).removeprefix("failed to call webhook: ")
-            text = f"conversion webhook for {about} failed: {reason}"
-            raise StatusError("InternalError", text) from error
-        return [item if item["apiVersion"] == version else next(new) for item in items]
+            message = f"conversion webhook for {source} failed: {reason}"
+            raise StatusError("InternalError", message) from error
+        return [item if item["apiVersion"] == api_version else next(converted) for item in items]
 
-    async def _ask(self, webhook: Object, items: list[Object], version: str) -> list[Object]:
-        """Return what a webhook makes of objects. Raises `WebhookFailed`."""
+    async def _call_webhook(
+        self, webhook: Object, items: list[Object], version: str
+    ) -> list[Object]:
+        """Send a ConversionReview and return its `convertedObjects`. Raises `WebhookFailed`."""
         review_version = next(
-            (one for one in webhook["conversionReviewVersions"] if one in _VERSIONS), "v1"
+            (
+                offered
+                for offered in webhook["conversionReviewVersions"]
+                if offered in _REVIEW_VERSIONS
+            ),
+            "v1",
         )
         api_version, uid = f"apiextensions.k8s.io/{review_version}", self._ids.uid()
         review = {
@@ -73,41 +87,46 @@ class Converter:
             "apiVersion": api_version,
             "request": {"uid": uid, "desiredAPIVersion": version, "objects": items},
         }
-        text = await post(webhook["clientConfig"], review, _TIMEOUT_S, self._known)
+        body = await post_review(webhook["clientConfig"], review, _TIMEOUT_S, self._listers)
         try:
-            answer = _DECODER.decode(text)
+            decoded = _DECODER.decode(body)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise WebhookFailed(f"cannot read the response: {error}") from error
-        found = answer.response
-        if found is None:
+        response = decoded.response
+        if response is None:
             raise WebhookFailed("no response provided")
-        if review_version == "v1" and found.uid != uid:
-            raise WebhookFailed(f'expected response.uid="{uid}", got "{found.uid}"')
-        status = found.result.get("status", "")
+        if review_version == "v1" and response.uid != uid:
+            raise WebhookFailed(f'expected response.uid="{uid}", got "{response.uid}"')
+        status = response.result.get("status", "")
         if status != "Success":
-            usual = f"response.result.status was '{status}', not 'Success'"
-            raise WebhookFailed(found.result.get("message") or usual)
-        if len(found.converted_objects) != len(items):
-            count = len(found.converted_objects)
+            fallback = f"response.result.status was '{status}', not 'Success'"
+            raise WebhookFailed(response.result.get("message") or fallback)
+        if len(response.converted_objects) != len(items):
+            count = len(response.converted_objects)
             raise WebhookFailed(f"returned {count} objects, expected {len(items)}")
-        return found.converted_objects
+        return response.converted_objects
 
 
-def _checked(before: Object, after: Object, version: str) -> Object:
-    """Return a converted object with its old metadata, apart from labels and annotations.
+def _restore_metadata(original: Object, converted: Object, version: str) -> Object:
+    """Restore a converted object's metadata, except labels and annotations.
 
-    Raises `WebhookFailed` if it is another object.
+    Raises `WebhookFailed` if the webhook changed the object's identity.
     """
-    metadata = after.get("metadata")
+    metadata = converted.get("metadata")
     if not isinstance(metadata, dict):
         raise WebhookFailed("invalid metadata in the converted object")
-    for name, expected, found in (
-        ("apiVersion", version, after.get("apiVersion")),
-        ("kind", before["kind"], after.get("kind")),
-        *((name, before["metadata"].get(name), metadata.get(name)) for name in _FIXED),
+    for name, expected, actual in (
+        ("apiVersion", version, converted.get("apiVersion")),
+        ("kind", original["kind"], converted.get("kind")),
+        *(
+            (name, original["metadata"].get(name), metadata.get(name))
+            for name in _IMMUTABLE_METADATA
+        ),
     ):
-        if (expected or "") != (found or ""):
-            raise WebhookFailed(f"invalid {name} (expected {expected}, received {found})")
-    kept = {name: one for name, one in before["metadata"].items() if name not in _CHANGEABLE}
-    changed = {name: metadata[name] for name in _CHANGEABLE if metadata.get(name)}
-    return {**after, "metadata": {**kept, **changed}}
+        if (expected or "") != (actual or ""):
+            raise WebhookFailed(f"invalid {name} (expected {expected}, received {actual})")
+    kept = {
+        name: value for name, value in original["metadata"].items() if name not in _MUTABLE_METADATA
+    }
+    changed = {name: metadata[name] for name in _MUTABLE_METADATA if metadata.get(name)}
+    return {**converted, "metadata": {**kept, **changed}}

@@ -9,7 +9,7 @@ from tests.support.api_servers import OwnApi, Request
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.storage.listing import PIECE_BYTES, Listing, ListQuery
+from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, Listing, ListQuery
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import Put, Revision, Txn
@@ -52,7 +52,7 @@ async def test_a_long_list_is_in_memory_only_in_pieces(api: OwnApi, store: Store
         pieces.append(await listing.next())
     assert [MAP.parse_key(row.key)[1] for rows in pieces for row in rows] == NAMES
     # The first rows are read without knowing their sizes.
-    assert all(sum(len(row.value) for row in rows) < 2 * PIECE_BYTES for rows in pieces[1:])
+    assert all(sum(len(row.value) for row in rows) < 2 * CHUNK_BYTES for rows in pieces[1:])
     assert len(pieces) > 1
 
 
@@ -69,7 +69,7 @@ async def test_large_objects_after_small_ones_are_read_in_pieces(store: Store) -
     while not listing.is_complete:
         rows = await listing.next()
         found += [row.key for row in rows]
-        assert sum(len(row.value) for row in rows) <= PIECE_BYTES + 8 * len(value)
+        assert sum(len(row.value) for row in rows) <= CHUNK_BYTES + 8 * len(value)
     assert found == keys
 
 

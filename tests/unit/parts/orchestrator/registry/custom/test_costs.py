@@ -12,8 +12,11 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.registry.custom.compiled_schema import cost_of
-from decube.parts.orchestrator.registry.custom.schema.object_validation import Checker
-from decube.parts.orchestrator.registry.custom.schema.structural import Schema, read_value
+from decube.parts.orchestrator.registry.custom.schema.object_validation import SchemaValidator
+from decube.parts.orchestrator.registry.custom.schema.structural import (
+    StructuralSchema,
+    prune_and_default,
+)
 
 
 def list_of(items: dict[str, Any], **fields: object) -> dict[str, Any]:
@@ -26,17 +29,21 @@ def test_defaults_cannot_expand_without_a_limit() -> None:
     for _ in range(6):
         schema = list_of({"type": "object", "properties": {"a": schema}}, default=[{}] * 10)
     with pytest.raises(TooLarge, match="its defaults"):
-        read_value([{}], Schema(schema), UnknownFields())
+        prune_and_default([{}], StructuralSchema(schema), UnknownFields())
 
 
 def test_a_slow_pattern_is_not_tried_on_a_long_text() -> None:
     with pytest.raises(StatusError, match="steps"):
-        Checker(FieldErrors()).check("a" * 1_000_000, {"type": "string", "pattern": "a.{900}c"})
+        SchemaValidator(FieldErrors()).validate(
+            "a" * 1_000_000, {"type": "string", "pattern": "a.{900}c"}
+        )
 
 
 def test_errors_are_limited() -> None:
     causes = FieldErrors()
-    Checker(causes).check(["a"] * 5000, list_of({"enum": [f"b{n}" for n in range(1000)]}))
+    SchemaValidator(causes).validate(
+        ["a"] * 5000, list_of({"enum": [f"b{n}" for n in range(1000)]})
+    )
     assert len(str(causes)) < 300_000
     assert causes.reported()[-1].message == "Too many: further errors are omitted"
 
@@ -51,9 +58,12 @@ def test_errors_are_limited() -> None:
     ids=["alternatives", "pattern", "default"],
 )
 def test_small_objects_of_an_expensive_schema_leave_the_loop(expensive: dict[str, Any]) -> None:
-    assert 10 * cost_of(Schema(list_of(expensive))) > LARGE
+    assert 10 * cost_of(StructuralSchema(list_of(expensive))) > LARGE
 
 
 def test_an_ordinary_schema_costs_nothing() -> None:
     either = {"anyOf": [{"type": "integer"}, {"type": "string"}], "default": 80}
-    assert cost_of(Schema({"properties": {"port": either, "mode": {"enum": ["a", "b"]}}})) == 1
+    assert (
+        cost_of(StructuralSchema({"properties": {"port": either, "mode": {"enum": ["a", "b"]}}}))
+        == 1
+    )

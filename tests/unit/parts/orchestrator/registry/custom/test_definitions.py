@@ -9,7 +9,7 @@ import pytest
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
     CustomResourceDefinitionStrategy,
-    check_selectable,
+    validate_selectable_fields,
 )
 
 RULES = CustomResourceDefinitionStrategy()
@@ -110,5 +110,5 @@ def test_fields_to_select_by_are_simple(paths: list[str], wanted: str) -> None:
     schema = {"openAPIV3Schema": {"type": "object", "properties": {"a": TEXT}}}
     causes = FieldErrors()
     fields = [{"jsonPath": path} for path in paths]
-    check_selectable({"selectableFields": fields, "schema": schema}, "", causes)
+    validate_selectable_fields({"selectableFields": fields, "schema": schema}, "", causes)
     assert [str(cause)[: len(wanted)] for cause in causes] == ([wanted] if wanted else [])

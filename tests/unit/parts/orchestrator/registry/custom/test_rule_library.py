@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from cel_expr_python import cel
 
-from decube.parts.orchestrator.registry.cel.environment import compiled
+from decube.parts.orchestrator.registry.cel.environment import compile_expression
 
 DATA = {"self": {"items": [2, 1, 2], "text": "a1b22", "size": "1500m"}}
 
@@ -38,11 +38,11 @@ DATA = {"self": {"items": [2, 1, 2], "text": "a1b22", "size": "1500m"}}
     ],
 )
 def test_a_function_answers_like_in_kubernetes(expression: str) -> None:
-    assert compiled(expression, ("self",)).eval(data=DATA).plain_value() is True
+    assert compile_expression(expression, ("self",)).eval(data=DATA).plain_value() is True
 
 
 @pytest.mark.parametrize(
     "expression", ["quantity(self.text).sign()", "quantity(self.size).asInteger()"]
 )
 def test_a_wrong_argument_is_an_error(expression: str) -> None:
-    assert compiled(expression, ("self",)).eval(data=DATA).type() == cel.Type.ERROR
+    assert compile_expression(expression, ("self",)).eval(data=DATA).type() == cel.Type.ERROR

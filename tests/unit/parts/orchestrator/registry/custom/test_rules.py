@@ -13,8 +13,8 @@ import pytest
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-from decube.parts.orchestrator.registry.custom.schema.cel_rules import check_rules, compile_rules
-from decube.parts.orchestrator.registry.custom.schema.structural import Schema
+from decube.parts.orchestrator.registry.custom.schema.cel_rules import compile_rules, validate_rules
+from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 TEXT = {"type": "string"}
 FIELDS = {
@@ -41,8 +41,8 @@ async def faults(
     rules = [{"rule": rule, **options}]
     schema = {"type": "object", "properties": FIELDS, "x-kubernetes-validations": rules}
     causes, before = FieldErrors(), None if old is None else {"metadata": {}, "spec": old}
-    root = Schema({"type": "object", "properties": {"spec": schema}})
-    await check_rules(process, {"metadata": {}, "spec": spec}, before, root, causes)
+    root = StructuralSchema({"type": "object", "properties": {"spec": schema}})
+    await validate_rules(process, {"metadata": {}, "spec": spec}, before, root, causes)
     return [str(cause) for cause in causes]
 
 

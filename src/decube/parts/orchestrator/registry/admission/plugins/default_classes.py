@@ -1,19 +1,22 @@
-"""DefaultStorageClass, DefaultIngressClass: an object that names no class gets the default one."""
+"""The DefaultStorageClass and DefaultIngressClass admission plugins."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES
+from decube.parts.orchestrator.model.metadata import annotations_of, metadata_of
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.networking import INGRESS_CLASS_ANNOTATION
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.parts.orchestrator.model.api import Ingress, PersistentVolumeClaim
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
-_MARKS: Final = {
+_DEFAULT_ANNOTATIONS: Final[Mapping[ResourceKind, tuple[str, ...]]] = {
     STORAGE_CLASSES: (
         "storageclass.kubernetes.io/is-default-class",
         "storageclass.beta.kubernetes.io/is-default-class",
@@ -22,26 +25,33 @@ _MARKS: Final = {
 }
 
 
-async def choose_storage_class(claim: Object, known: Listers | None) -> None:
-    """Set the class of a claim."""
-    if BETA_STORAGE_CLASS not in claim["metadata"].get("annotations", {}):
-        await _choose(claim["spec"], "storageClassName", STORAGE_CLASSES, known)
-
-
-async def choose_ingress_class(ingress: Object, known: Listers | None) -> None:
-    """Set the class of an Ingress."""
-    if INGRESS_CLASS_ANNOTATION not in ingress["metadata"].get("annotations", {}):
-        await _choose(ingress["spec"], "ingressClassName", INGRESS_CLASSES, known)
-
-
-async def _choose(spec: Object, field: str, kind: ResourceKind, known: Listers | None) -> None:
-    """Set the newest default class; of those with the same age, the first by name."""
-    if known is None or spec.get(field) is not None:
+async def default_storage_class(claim: PersistentVolumeClaim, listers: Listers | None) -> None:
+    """Set `storageClassName` to the default StorageClass if a claim names none."""
+    spec = claim["spec"]
+    if BETA_STORAGE_CLASS in annotations_of(claim) or spec.get("storageClassName") is not None:
         return
-    found = [
-        one["metadata"]
-        for one in await known.all(kind)
-        if any(one["metadata"].get("annotations", {}).get(mark) == "true" for mark in _MARKS[kind])
+    if name := await _default_class(STORAGE_CLASSES, listers):
+        spec["storageClassName"] = name
+
+
+async def default_ingress_class(ingress: Ingress, listers: Listers | None) -> None:
+    """Set `ingressClassName` to the default IngressClass if an Ingress names none."""
+    if INGRESS_CLASS_ANNOTATION in annotations_of(ingress):
+        return
+    spec = ingress["spec"]
+    if spec.get("ingressClassName") is None and (
+        name := await _default_class(INGRESS_CLASSES, listers)
+    ):
+        spec["ingressClassName"] = name
+
+
+async def _default_class(kind: ResourceKind, listers: Listers | None) -> str:
+    """Return the name of the newest default class, or "". Ties go to the first name."""
+    defaults = [
+        metadata_of(candidate)
+        for candidate in ([] if listers is None else await listers.all(kind))
+        if any(annotations_of(candidate).get(key) == "true" for key in _DEFAULT_ANNOTATIONS[kind])
     ]
-    if found:
-        spec[field] = max(found, key=lambda one: str(one["creationTimestamp"]))["name"]
+    if not defaults:
+        return ""
+    return max(defaults, key=lambda metadata: str(metadata["creationTimestamp"]))["name"]

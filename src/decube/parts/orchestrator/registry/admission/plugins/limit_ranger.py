@@ -1,9 +1,9 @@
-"""LimitRanger: containers get the defaults of their namespace, and must keep to its limits."""
+"""The LimitRanger admission plugin: defaults and bounds the resources of pods and claims."""
 
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
@@ -21,147 +21,169 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        LimitRange,
+        LimitRangeItem,
+        PersistentVolumeClaim,
+        Pod,
+    )
     from decube.parts.orchestrator.model.quantities import Quantity
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
-_FAULTS_MAX: Final = 256
-_NOTE: Final = "kubernetes.io/limit-ranger"
+_VIOLATIONS_MAX: Final = 256
+_ANNOTATION: Final = "kubernetes.io/limit-ranger"
 
 
-async def set_usual_resources(pod: Object, known: Listers | None) -> None:
-    """Set the defaults of containers."""
-    ranges = [] if known is None else await known.all(LIMIT_RANGES, pod["metadata"]["namespace"])
-    for one in ranges:
-        await offload(await _weight(pod, one), _set_defaults, pod, one["spec"].get("limits") or ())
-
-
-async def check_limits(pod: Object, known: Listers | None) -> None:
-    """Check the limits of a complete pod. Raises `Refused`."""
-    ranges = [] if known is None else await known.all(LIMIT_RANGES, pod["metadata"]["namespace"])
-    for one in ranges:
-        found = (
-            fault for limit in one["spec"].get("limits") or () for fault in _faults(pod, limit)
+async def default_container_resources(pod: Pod, listers: Listers | None) -> None:
+    """Give containers the default requests and limits of their namespace's LimitRanges."""
+    ranges = (
+        [] if listers is None else await listers.all(LIMIT_RANGES, pod["metadata"]["namespace"])
+    )
+    for limit_range in ranges:
+        await offload(
+            await _weight(pod, limit_range),
+            _set_defaults,
+            pod,
+            limit_range["spec"].get("limits") or (),
         )
-        if faults := await offload(await _weight(pod, one), _first, found):
-            raise forbidden(PODS, pod["metadata"].get("name", ""), _joined(faults))
 
 
-async def check_claim_limits(claim: Object, known: Listers | None) -> None:
-    """Check how much storage is requested. Raises `Refused`."""
-    ranges = [] if known is None else await known.all(LIMIT_RANGES, claim["metadata"]["namespace"])
+async def validate_pod_limits(pod: Pod, listers: Listers | None) -> None:
+    """Validate a pod against its namespace's LimitRanges. Raises `StatusError`."""
+    ranges = (
+        [] if listers is None else await listers.all(LIMIT_RANGES, pod["metadata"]["namespace"])
+    )
+    for limit_range in ranges:
+        all_violations = (
+            violation
+            for limit in limit_range["spec"].get("limits") or ()
+            for violation in _pod_violations(pod, limit)
+        )
+        if violations := await offload(await _weight(pod, limit_range), _first, all_violations):
+            raise forbidden(PODS, pod["metadata"].get("name", ""), _joined(violations))
+
+
+async def validate_claim_limits(claim: PersistentVolumeClaim, listers: Listers | None) -> None:
+    """Validate a claim's storage request against the LimitRanges. Raises `StatusError`."""
+    ranges = (
+        [] if listers is None else await listers.all(LIMIT_RANGES, claim["metadata"]["namespace"])
+    )
     requests = parse_resources(claim["spec"].get("resources", {}).get("requests"))
-    for one in ranges:
-        faults = [
-            fault
-            for limit in one["spec"].get("limits") or ()
+    for limit_range in ranges:
+        violations = [
+            violation
+            for limit in limit_range["spec"].get("limits") or ()
             if limit["type"] == PERSISTENT_VOLUME_CLAIMS.kind
-            for fault in _range_faults(limit, requests, None)
+            for violation in _violations(limit, requests, None)
         ]
-        if faults:
+        if violations:
             raise forbidden(
-                PERSISTENT_VOLUME_CLAIMS, claim["metadata"].get("name", ""), _joined(faults)
+                PERSISTENT_VOLUME_CLAIMS, claim["metadata"].get("name", ""), _joined(violations)
             )
 
 
-async def _weight(pod: Object, limit_range: Object) -> int:
-    """Return the weight of comparing each container with each limit."""
+async def _weight(pod: Pod, limit_range: LimitRange) -> int:
+    """Return the offload weight of comparing every container with every limit."""
     containers = len(pod["spec"]["containers"] or ()) + len(pod["spec"].get("initContainers", ()))
     limits = await weight_of(LIMIT_RANGES, {"spec": limit_range["spec"]})
     return await weight_of(PODS, pod) + containers * limits // 10
 
 
-def _first(faults: Iterator[str]) -> list[str]:
-    return list(islice(faults, _FAULTS_MAX))
+def _first(violations: Iterator[str]) -> list[str]:
+    return list(islice(violations, _VIOLATIONS_MAX))
 
 
-def _joined(faults: list[str]) -> str:
-    return faults[0] if len(faults) == 1 else f"[{', '.join(dict.fromkeys(faults))}]"
+def _joined(violations: list[str]) -> str:
+    return violations[0] if len(violations) == 1 else f"[{', '.join(dict.fromkeys(violations))}]"
 
 
-def _set_defaults(pod: Object, limits: Any) -> None:  # noqa: ANN401 - the limits of one object
-    """Set the missing requests and limits of containers, and note which."""
-    usual: dict[str, dict[str, str]] = {"requests": {}, "limits": {}}
+def _set_defaults(pod: Pod, limits: Iterable[LimitRangeItem]) -> None:
+    """Set the missing requests and limits of containers, and list them in an annotation."""
+    defaults: dict[Literal["requests", "limits"], dict[str, str]] = {"requests": {}, "limits": {}}
     for limit in limits:
         if limit["type"] == "Container":
-            usual["requests"] |= limit.get("defaultRequest", {})
-            usual["limits"] |= limit.get("default", {})
+            defaults["requests"] |= limit.get("defaultRequest", {})
+            defaults["limits"] |= limit.get("default", {})
     notes: list[str] = []
     spec = pod["spec"]
-    for title, containers in (
+    for label, containers in (
         ("container", spec["containers"] or ()),
         ("init container", spec.get("initContainers", ())),
     ):
         for container in containers:
-            resources = container["resources"] = dict(container.get("resources", {}))
-            for side, amounts in usual.items():
+            resources = container["resources"] = container.get("resources", {}).copy()
+            for side, amounts in defaults.items():
                 missing = amounts.keys() - resources.get(side, {}).keys()
                 if missing:
                     resources[side] = {**amounts, **resources.get(side, {})}
                     names = ", ".join(sorted(missing))
-                    notes.append(f"{names} {side[:-1]} for {title} {container['name']}")
+                    notes.append(f"{names} {side[:-1]} for {label} {container['name']}")
     if notes:
         metadata = pod["metadata"]
-        text = f"LimitRanger plugin set: {'; '.join(notes)}"
-        metadata["annotations"] = {**metadata.get("annotations", {}), _NOTE: text}
+        annotation = f"LimitRanger plugin set: {'; '.join(notes)}"
+        metadata["annotations"] = {**metadata.get("annotations", {}), _ANNOTATION: annotation}
 
 
-def _faults(pod: Object, limit: Object) -> Iterator[str]:
-    """Return how a pod breaks one limit."""
+def _pod_violations(pod: Pod, limit: LimitRangeItem) -> Iterator[str]:
+    """Yield a message for each way in which a pod violates one limit."""
     spec = pod["spec"]
     if limit["type"] == "Container":
         for container in (*(spec["containers"] or ()), *spec.get("initContainers", ())):
             resources = container.get("resources", {})
-            sides = (parse_resources(resources.get(side)) for side in ("requests", "limits"))
-            yield from _range_faults(limit, *sides)
+            requests = parse_resources(resources.get("requests"))
+            yield from _violations(limit, requests, parse_resources(resources.get("limits")))
     elif limit["type"] == "Pod":
         requests = pod_requests(spec, exclude_overhead=True)
         limits = pod_limits(spec, exclude_overhead=True)
-        yield from _range_faults(limit, requests, limits)
+        yield from _violations(limit, requests, limits)
 
 
-def _range_faults(
-    limit: Object, requests: ResourceList, limits: ResourceList | None
+def _violations(
+    limit: LimitRangeItem, requests: ResourceList, limits: ResourceList | None
 ) -> Iterator[str]:
-    """Compare amounts with a limit. Without `limits`, only requests count."""
-    kind = limit["type"]
-    for name, least in parse_resources(limit.get("min")).items():
-        if fault := _below(least, requests.get(name), (limits or {}).get(name)):
-            yield f"minimum {name} usage per {kind} is {least}{fault}"
-    for name, greatest in parse_resources(limit.get("max")).items():
+    """Check `min`, `max` and `maxLimitRequestRatio`. For claims, `limits` is None."""
+    limit_type = limit["type"]
+    for name, minimum in parse_resources(limit.get("min")).items():
+        if violation := _min_violation(minimum, requests.get(name), (limits or {}).get(name)):
+            yield f"minimum {name} usage per {limit_type} is {minimum}{violation}"
+    for name, maximum in parse_resources(limit.get("max")).items():
         request = requests.get(name)
-        most = request if limits is None else limits.get(name)
-        if fault := _above(greatest, request, most, "request" if limits is None else "limit"):
-            yield f"maximum {name} usage per {kind} is {greatest}{fault}"
+        upper = request if limits is None else limits.get(name)
+        if violation := _max_violation(
+            maximum, request, upper, "request" if limits is None else "limit"
+        ):
+            yield f"maximum {name} usage per {limit_type} is {maximum}{violation}"
     for name, ratio in parse_resources(limit.get("maxLimitRequestRatio")).items():
-        if fault := _beyond(ratio, requests.get(name), (limits or {}).get(name)):
-            yield f"{name} max limit to request ratio per {kind} is {ratio}, but {fault}"
+        if violation := _ratio_violation(ratio, requests.get(name), (limits or {}).get(name)):
+            yield f"{name} max limit to request ratio per {limit_type} is {ratio}, but {violation}"
 
 
-def _below(least: Quantity, request: Quantity | None, most: Quantity | None) -> str:
+def _min_violation(minimum: Quantity, request: Quantity | None, limit: Quantity | None) -> str:
     if request is None:
         return ".  No request is specified"
-    if request.nano < least.nano:
+    if request.nano < minimum.nano:
         return f", but request is {request}"
-    return f", but limit is {most}" if most is not None and most.nano < least.nano else ""
+    return f", but limit is {limit}" if limit is not None and limit.nano < minimum.nano else ""
 
 
-def _above(greatest: Quantity, request: Quantity | None, most: Quantity | None, title: str) -> str:
-    """Compare with a maximum. `title` says what `most` is."""
-    if most is None:
-        return f".  No {title} is specified"
-    if most.nano > greatest.nano:
-        return f", but {title} is {most}"
-    is_above = request is not None and request.nano > greatest.nano
+def _max_violation(
+    maximum: Quantity, request: Quantity | None, upper: Quantity | None, upper_name: str
+) -> str:
+    """Check a maximum. `upper` is a container's limit or a claim's request."""
+    if upper is None:
+        return f".  No {upper_name} is specified"
+    if upper.nano > maximum.nano:
+        return f", but {upper_name} is {upper}"
+    is_above = request is not None and request.nano > maximum.nano
     return f", but request is {request}" if is_above else ""
 
 
-def _beyond(ratio: Quantity, request: Quantity | None, most: Quantity | None) -> str:
+def _ratio_violation(ratio: Quantity, request: Quantity | None, limit: Quantity | None) -> str:
     if request is None or not request.nano:
         return "no request is specified or request is 0"
-    if most is None or not most.nano:
+    if limit is None or not limit.nano:
         return "no limit is specified or limit is 0"
-    found = most.nano / request.nano
-    return f"provided ratio is {found:f}" if found > ratio.nano / 10**9 else ""
+    actual = limit.nano / request.nano
+    return f"provided ratio is {actual:f}" if actual > ratio.nano / 10**9 else ""

@@ -1,8 +1,8 @@
-"""NodeRestriction: what an agent writes is about its own node and pods."""
+"""The NodeRestriction admission plugin: an agent may write only its own Node and its pods."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, cast
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.local_volumes import (
@@ -11,18 +11,25 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     node_of_volume,
 )
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.pods import referenced_objects
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Node, PersistentVolume, Pod
+    from decube.parts.orchestrator.model.metadata import AnyObject, Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 
-_MIRROR: Final = "kubernetes.io/config.mirror"
-_RESTRICTED: Final = "node-restriction.kubernetes.io/"
-_OWN_LABELS: Final = ("kubernetes.io/", "k8s.io/")
-_OF_SIZE: Final = ("capacity", "conditions", "allocatedResources", "allocatedResourceStatuses")
-_VERSION: Final = ("resourceVersion", "managedFields")
+_MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
+_RESTRICTED_LABEL_DOMAIN: Final = "node-restriction.kubernetes.io/"
+_KUBERNETES_LABEL_DOMAINS: Final = ("kubernetes.io/", "k8s.io/")
+_RESIZE_STATUS_FIELDS: Final = (
+    "capacity",
+    "conditions",
+    "allocatedResources",
+    "allocatedResourceStatuses",
+)
+_SERVER_METADATA: Final = ("resourceVersion", "managedFields")
 _ALLOWED_LABELS: Final = (
     "kubernetes.io/hostname",
     "kubernetes.io/arch",
@@ -35,103 +42,126 @@ _ALLOWED_LABELS: Final = (
 )
 
 
-def check_node(request: AdmissionAttributes) -> None:
-    """Refuse what an agent may not write. Raises `Refused`."""
-    user = request.client.user
+def admit_node_restriction(attributes: AdmissionAttributes) -> None:
+    """Raise a 403 `StatusError` if a node's user may not make a write."""
+    user = attributes.options.user
     if user is None or not (node := node_of(user)):
         return
-    title = request.kind.group_resource
-    text = ""
-    if title in ("nodes", "csinodes.storage.k8s.io", "leases.coordination.k8s.io"):
-        if request.name != node:
-            text = f'node "{node}" is not allowed to modify {title} "{request.name}"'
-        elif title == "nodes":
-            text = _fault_of_node(node, request.item or {}, request.old)
-    elif title == "persistentvolumeclaims" and request.operation == "UPDATE":
-        if _without_size(request.item or {}) != _without_size(request.old or {}):
-            text = (
+    resource = attributes.kind.group_resource
+    violation = ""
+    if resource in ("nodes", "csinodes.storage.k8s.io", "leases.coordination.k8s.io"):
+        if attributes.name != node:
+            violation = f'node "{node}" is not allowed to modify {resource} "{attributes.name}"'
+        elif resource == "nodes":
+            violation = _node_violation(
+                node, cast("Node", attributes.new or {}), cast("Node | None", attributes.old)
+            )
+    elif resource == "persistentvolumeclaims" and attributes.operation == "UPDATE":
+        if _without_resize_status(attributes.new or {}) != _without_resize_status(
+            attributes.old or {}
+        ):
+            violation = (
                 f'node "{node}" is not allowed to update fields other than status.quantity and '
                 "status.conditions"
             )
-    elif title == "persistentvolumes":
-        text = _fault_of_volume(node, request)
-    elif title == "pods":
-        text = _fault_of_pod(node, request)
-    if text:
-        raise forbidden(request.kind, request.name, text)
+    elif resource == "persistentvolumes":
+        violation = _volume_violation(node, attributes)
+    elif resource == "pods":
+        violation = _pod_violation(node, attributes)
+    if violation:
+        raise forbidden(attributes.kind, attributes.name, violation)
 
 
-def _fault_of_node(node: str, item: Object, old: Object | None) -> str:
-    """Return why an agent may not write its own node like this."""
-    if old is not None and item.get("spec", {}).get("taints") != old.get("spec", {}).get("taints"):
+def _node_violation(node: str, new: Node, old: Node | None) -> str:
+    """Return why an agent may not make this change to its own Node, or ""."""
+    if old is not None and new.get("spec", {}).get("taints") != old.get("spec", {}).get("taints"):
         return f'node "{node}" is not allowed to modify taints'
-    if _differs("ownerReferences", item, old):
+    if _metadata_differs("ownerReferences", new, old):
         return f'node "{node}" is not allowed to modify ownerReferences'
-    before = {} if old is None else old["metadata"].get("labels", {})
-    labels = item.get("metadata", {}).get("labels", {})
+    old_labels = {} if old is None else old["metadata"].get("labels", {})
+    labels = new.get("metadata", {}).get("labels", {})
     changed = {
-        name for name in labels.keys() | before.keys() if labels.get(name) != before.get(name)
+        name
+        for name in labels.keys() | old_labels.keys()
+        if labels.get(name) != old_labels.get(name)
     }
     for name in sorted(changed):
         domain = f"{name.partition('/')[0]}/"
-        is_ours = domain.endswith(_OWN_LABELS)
-        if domain.endswith(_RESTRICTED) or (is_ours and not name.startswith(_ALLOWED_LABELS)):
+        is_reserved = domain.endswith(_KUBERNETES_LABEL_DOMAINS)
+        if domain.endswith(_RESTRICTED_LABEL_DOMAIN) or (
+            is_reserved and not name.startswith(_ALLOWED_LABELS)
+        ):
             return f'node "{node}" is not allowed to modify the label "{name}"'
     return ""
 
 
-def _fault_of_volume(node: str, request: AdmissionAttributes) -> str:
-    """Return why an agent may not write a volume. It only reports about its own directories."""
-    item, old = request.item, request.old
-    if item is None or old is None or not is_local(old) or node_of_volume(old) != node:
+def _volume_violation(node: str, attributes: AdmissionAttributes) -> str:
+    """Return why an agent may not update a PersistentVolume: it only reports on local ones."""
+    new = cast("PersistentVolume | None", attributes.new)
+    old = cast("PersistentVolume | None", attributes.old)
+    if new is None or old is None or not is_local(old) or node_of_volume(old) != node:
         return f'node "{node}" can only update its own local volumes'
-    if _without_report(item) != _without_report(old):
+    if _without_reported_state(new) != _without_reported_state(old):
         return f'node "{node}" can only update the annotations {STATE} and {GENERATION}'
     return ""
 
 
-def _without_report(volume: Object) -> Object:
-    metadata = {name: part for name, part in volume["metadata"].items() if name not in _VERSION}
-    annotations = metadata.get("annotations", {}) | {STATE: "", GENERATION: ""}
+def _without_reported_state(volume: PersistentVolume) -> Object:
+    metadata = {
+        name: value for name, value in volume["metadata"].items() if name not in _SERVER_METADATA
+    }
+    annotations = annotations_of(volume) | {STATE: "", GENERATION: ""}
     return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
 
-def _fault_of_pod(node: str, request: AdmissionAttributes) -> str:
-    """Return why an agent may not write a pod like this. Labels decide about its Services."""
-    item, part = request.item or {}, request.client.subresource
-    if request.old is not None and request.old["spec"].get("nodeName") != node:
+def _pod_violation(node: str, attributes: AdmissionAttributes) -> str:
+    """Return why an agent may not write a pod, or "". Labels would let it join a Service."""
+    new, old = cast("Pod", attributes.new or {}), cast("Pod | None", attributes.old)
+    subresource = attributes.options.subresource
+    if old is not None and old["spec"].get("nodeName") != node:
         return f'node "{node}" can only modify pods with spec.nodeName set to itself'
-    if part == "status" and _differs("labels", item, request.old):
+    if subresource == "status" and _metadata_differs("labels", new, old):
         return f'node "{node}" cannot update labels through pod status'
-    return _fault_of_mirror(node, item) if request.operation == "CREATE" and not part else ""
+    return (
+        _mirror_pod_violation(node, new)
+        if attributes.operation == "CREATE" and not subresource
+        else ""
+    )
 
 
-def _fault_of_mirror(node: str, item: Object) -> str:
-    """Return why an agent may not create a pod. It shows only the pods of its own directory."""
-    if _MIRROR not in item["metadata"].get("annotations", {}):
+def _mirror_pod_violation(node: str, pod: Pod) -> str:
+    """Return why an agent may not create a pod, or "". It may create only mirror pods."""
+    if _MIRROR_ANNOTATION not in pod["metadata"].get("annotations", {}):
         return (
-            f'pod does not have "{_MIRROR}" annotation, node "{node}" can only create mirror pods'
+            f'pod does not have "{_MIRROR_ANNOTATION}" annotation, node "{node}" can only create '
+            "mirror pods"
         )
-    if item["spec"].get("nodeName") != node:
+    if pod["spec"].get("nodeName") != node:
         return f'node "{node}" can only create pods with spec.nodeName set to itself'
-    for owner in item["metadata"].get("ownerReferences", ()):
+    for owner in pod["metadata"].get("ownerReferences", ()):
         if (owner.get("apiVersion"), owner.get("kind"), owner.get("name")) != ("v1", "Node", node):
             return f'node "{node}" can only create pods with an owner reference set to itself'
-    # An agent may read what its pods refer to.
-    if needs := referenced_objects(item):
-        return f'node "{node}" can not create pods that reference {min(needs)[0]}'
+    # A reference would give the agent read access to that Secret or ConfigMap.
+    if references := referenced_objects(pod):
+        return f'node "{node}" can not create pods that reference {min(references)[0]}'
     return ""
 
 
-def _differs(name: str, item: Object, old: Object | None) -> bool:
-    """Return whether an update changes a field of the metadata."""
+def _metadata_differs(
+    name: Literal["labels", "ownerReferences"], new: AnyObject, old: AnyObject | None
+) -> bool:
+    """Return whether an update changes a metadata field."""
     if old is None:
         return False
-    return bool((item["metadata"].get(name) or None) != (old["metadata"].get(name) or None))
+    return bool((new["metadata"].get(name) or None) != (old["metadata"].get(name) or None))
 
 
-def _without_size(claim: Object) -> Object:
-    """Return a claim without what an agent writes after its volume has grown."""
-    status = {name: part for name, part in claim["status"].items() if name not in _OF_SIZE}
-    metadata = {name: part for name, part in claim["metadata"].items() if name not in _VERSION}
+def _without_resize_status(claim: Object) -> Object:
+    """Return a claim without the status fields that an agent sets after a volume expansion."""
+    status = {
+        name: value for name, value in claim["status"].items() if name not in _RESIZE_STATUS_FIELDS
+    }
+    metadata = {
+        name: value for name, value in claim["metadata"].items() if name not in _SERVER_METADATA
+    }
     return {**claim, "metadata": metadata, "status": status}

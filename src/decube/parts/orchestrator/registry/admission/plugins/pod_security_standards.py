@@ -1,86 +1,103 @@
-"""Kubernetes' Pod Security Standards: what a pod breaks of `baseline` or `restricted`. Pure.
+"""The checks of the Pod Security Standards `baseline` and `restricted`.
 
-Order and texts are those of Kubernetes. A version of a standard is a minor version of Kubernetes.
-https://kubernetes.io/docs/concepts/security/pod-security-standards/
+Their order and messages follow `k8s.io/pod-security-admission`. A standard's version is a
+Kubernetes minor version. See https://kubernetes.io/docs/concepts/security/pod-security-standards/
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube.parts.orchestrator.model.metadata import JsonValue, annotations_of
+from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.model.sysctls import SAFE_SYSCTLS_SINCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Container, EphemeralContainer, Pod
 
-_CAPABILITIES: Final = frozenset({
+
+_BASELINE_CAPABILITIES: Final = frozenset({
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD",
     "NET_BIND_SERVICE", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT",
 })  # fmt: skip
-_VOLUMES: Final = frozenset({
+_RESTRICTED_VOLUME_FIELDS: Final = frozenset({
     "name", "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image",
     "persistentVolumeClaim", "projected", "secret",
 })  # fmt: skip
 _SELINUX_TYPES_SINCE: Final = {
     "container_t": 0, "container_init_t": 0, "container_kvm_t": 0, "container_engine_t": 31
 }  # fmt: skip
-_PROFILES: Final = ("RuntimeDefault", "Localhost")
+_ALLOWED_PROFILES: Final = ("RuntimeDefault", "Localhost")
 _APP_ARMOR: Final = "container.apparmor.security.beta.kubernetes.io/"
 _SECCOMP: Final = "securityContext.seccompProfile.type"
 
 
-class Violation(NamedTuple):
-    """The short name of a broken rule, and what breaks it."""
+class StandardViolation(NamedTuple):
+    """A failed check, like `CheckResult`: its `ForbiddenReason` and `ForbiddenDetail`."""
 
     reason: str
     detail: str
 
 
-class _Pod:
-    """A pod or template, and the version of the standard."""
+class _PodView:
+    """A pod or pod template under evaluation, with the version of the standard."""
 
-    def __init__(self, item: Object, version: int) -> None:
-        self.spec: Object = item["spec"]
-        self.annotations: dict[str, str] = item["metadata"].get("annotations", {})
+    def __init__(self, pod: Pod, version: int) -> None:
+        self.spec = pod["spec"]
+        self.annotations = annotations_of(pod)
         self.version = version
-        lists = ("initContainers", "containers", "ephemeralContainers")
-        self.containers: list[Object] = [one for at in lists for one in self.spec.get(at) or ()]
-        self.is_windows = version >= 25 and _at(self.spec, "os.name") == "windows"  # noqa: PLR2004
+        self.containers = all_containers(self.spec)
+        self.is_windows = version >= 25 and _value_at(self.spec, "os.name") == "windows"  # noqa: PLR2004
 
-    def setters(self, path: str, is_wrong: Callable[[Any], bool]) -> tuple[list[str], list[Any]]:
-        """Return what sets a field of a security context to a wrong value, and these values."""
+    def setters(
+        self, path: str, is_forbidden: Callable[[Any], bool]
+    ) -> tuple[list[str], list[Any]]:
+        """Return who sets a `securityContext` field to a forbidden value, and those values."""
         path = f"securityContext.{path}"
-        own = _at(self.spec, path)
-        values = [own] if own is not None and is_wrong(own) else []
-        found = {one["name"]: _at(one, path) for one in self.containers}
-        wrong = {name: one for name, one in found.items() if one is not None and is_wrong(one)}
-        names = ["pod"] * len(values) + ([_named("container", wrong)] if wrong else [])
-        return names, [*values, *wrong.values()]
+        pod_value = _value_at(self.spec, path)
+        values = [pod_value] if pod_value is not None and is_forbidden(pod_value) else []
+        by_container = {
+            container["name"]: _value_at(container, path) for container in self.containers
+        }
+        forbidden = {
+            name: value
+            for name, value in by_container.items()
+            if value is not None and is_forbidden(value)
+        }
+        names = ["pod"] * len(values) + (
+            [_plural_list("container", forbidden)] if forbidden else []
+        )
+        return names, [*values, *forbidden.values()]
 
-    def without(self, path: str) -> str:
-        """Return the containers for which neither they nor the pod set a field."""
+    def containers_without(self, path: str) -> str:
+        """Name the containers that neither set a `securityContext` field nor inherit it."""
         path = f"securityContext.{path}"
-        if _at(self.spec, path) is not None:
+        if _value_at(self.spec, path) is not None:
             return ""
-        return self.having(lambda one: _at(one, path) is None)
+        return self.containers_where(lambda container: _value_at(container, path) is None)
 
-    def having(self, is_wrong: Callable[[Object], Any]) -> str:
-        """Return the containers that break a rule, "" if none does."""
-        return _named("container", [one["name"] for one in self.containers if is_wrong(one)])
+    def containers_where(
+        self, is_forbidden: Callable[[Container | EphemeralContainer], object]
+    ) -> str:
+        """Name the containers that match a predicate, as in `containers "a", "b"`; "" for none."""
+        return _plural_list(
+            "container",
+            [container["name"] for container in self.containers if is_forbidden(container)],
+        )
 
 
-def violations(item: Object, level: str, version: int) -> list[Violation]:
-    """Return what a pod or template breaks."""
-    pod, is_restricted = _Pod(item, version), level == "restricted"
+def pod_violations(template: Pod, level: str, version: int) -> list[StandardViolation]:
+    """Return the checks of a level and version that a pod or pod template fails."""
+    pod, is_restricted = _PodView(template, version), level == "restricted"
     checks = [check for check, since in (_RESTRICTED if is_restricted else ()) if version >= since]
-    replaced = [_REPLACES.get(check) for check in checks]
+    replaced = [_OVERRIDES.get(check) for check in checks]
     baseline = [check for check, since in _BASELINE if version >= since and check not in replaced]
-    return [found for check in (*baseline, *checks) for found in check(pod)]
+    return [violation for check in (*baseline, *checks) for violation in check(pod)]
 
 
-def _at(item: Any, path: str) -> Any:  # noqa: ANN401 - any JSON
+def _value_at(item: JsonValue, path: str) -> JsonValue:
     for name in path.split("."):
         item = (item or {}).get(name)
     return item
@@ -90,22 +107,24 @@ def _quoted(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
-def _named(noun: str, names: Iterable[str]) -> str:
+def _plural_list(noun: str, names: Iterable[str]) -> str:
     listed = list(names)
     return f"{noun}{'s' * (len(listed) > 1)} {_quoted(listed)}" if listed else ""
 
 
-def _use(subject: str) -> str:
+def _with_verb_use(subject: str) -> str:
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
 
-def _must_not(reason: str, setters: list[str], action: str) -> Iterator[Violation]:
+def _must_not(reason: str, setters: list[str], action: str) -> Iterator[StandardViolation]:
     if setters:
-        yield Violation(reason, f"{' and '.join(setters)} must not {action}")
+        yield StandardViolation(reason, f"{' and '.join(setters)} must not {action}")
 
 
-def _app_armor(pod: _Pod) -> Iterator[Violation]:
-    setters, types = pod.setters("appArmorProfile.type", lambda one: one not in _PROFILES)
+def _check_app_armor(pod: _PodView) -> Iterator[StandardViolation]:
+    setters, types = pod.setters(
+        "appArmorProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
+    )
     annotated = sorted(
         f'{key}="{value}"'
         for key, value in pod.annotations.items()
@@ -119,160 +138,196 @@ def _app_armor(pod: _Pod) -> Iterator[Violation]:
     return _must_not(reason, setters, f"set AppArmor profile type to {_quoted(values)}")
 
 
-def _added(pod: _Pod, allowed: frozenset[str]) -> Iterator[str]:
-    setters, lists = pod.setters("capabilities.add", lambda one: not allowed.issuperset(one))
+def _added_capabilities(pod: _PodView, allowed: frozenset[str]) -> Iterator[str]:
+    setters, lists = pod.setters("capabilities.add", lambda added: not allowed.issuperset(added))
     if setters:
-        names = _quoted(sorted({name for found in lists for name in found} - allowed))
+        names = _quoted(sorted({name for capabilities in lists for name in capabilities} - allowed))
         yield f"{setters[0]} must not include {names} in securityContext.capabilities.add"
 
 
-def _capabilities(pod: _Pod) -> Iterator[Violation]:
-    return (Violation("non-default capabilities", text) for text in _added(pod, _CAPABILITIES))
+def _check_baseline_capabilities(pod: _PodView) -> Iterator[StandardViolation]:
+    return (
+        StandardViolation("non-default capabilities", detail)
+        for detail in _added_capabilities(pod, _BASELINE_CAPABILITIES)
+    )
 
 
-def _host_namespaces(pod: _Pod) -> Iterator[Violation]:
-    if found := [name for name in ("hostNetwork", "hostPID", "hostIPC") if pod.spec.get(name)]:
-        yield Violation("host namespaces", ", ".join(f"{name}=true" for name in found))
+def _check_host_namespaces(pod: _PodView) -> Iterator[StandardViolation]:
+    if shared := [name for name in ("hostNetwork", "hostPID", "hostIPC") if pod.spec.get(name)]:
+        yield StandardViolation("host namespaces", ", ".join(f"{name}=true" for name in shared))
 
 
-def _host_paths(pod: _Pod) -> Iterator[Violation]:
-    if found := [one["name"] for one in pod.spec.get("volumes", ()) if "hostPath" in one]:
-        yield Violation("hostPath volumes", _named("volume", found))
+def _check_host_path_volumes(pod: _PodView) -> Iterator[StandardViolation]:
+    if names := [volume["name"] for volume in pod.spec.get("volumes", ()) if "hostPath" in volume]:
+        yield StandardViolation("hostPath volumes", _plural_list("volume", names))
 
 
-def _host_ports(pod: _Pod) -> Iterator[Violation]:
-    def ports(container: Object) -> list[str]:
-        return [str(one["hostPort"]) for one in container.get("ports", ()) if one.get("hostPort")]
+def _check_host_ports(pod: _PodView) -> Iterator[StandardViolation]:
+    def ports(container: Container | EphemeralContainer) -> list[str]:
+        return [
+            str(port["hostPort"]) for port in container.get("ports", ()) if port.get("hostPort")
+        ]
 
-    if found := sorted({port for one in pod.containers for port in ports(one)}):
-        noun = f"hostPort{'s' * (len(found) > 1)}"
-        yield Violation("hostPort", f"{_use(pod.having(ports))} {noun} {', '.join(found)}")
+    if host_ports := sorted({port for container in pod.containers for port in ports(container)}):
+        noun = f"hostPort{'s' * (len(host_ports) > 1)}"
+        yield StandardViolation(
+            "hostPort",
+            f"{_with_verb_use(pod.containers_where(ports))} {noun} {', '.join(host_ports)}",
+        )
 
 
-def _probed_hosts(pod: _Pod) -> Iterator[Violation]:
-    def hosts(container: Object) -> list[str]:
+def _check_probe_hosts(pod: _PodView) -> Iterator[StandardViolation]:
+    def hosts(container: Container | EphemeralContainer) -> list[str]:
         probes = ("livenessProbe", "readinessProbe", "startupProbe")
-        places = (*probes, "lifecycle.postStart", "lifecycle.preStop")
-        paths = (f"{at}.{action}.host" for at in places for action in ("httpGet", "tcpSocket"))
-        return [host for path in paths if (host := _at(container, path))]
+        handlers = (*probes, "lifecycle.postStart", "lifecycle.preStop")
+        paths = (
+            f"{handler}.{action}.host"
+            for handler in handlers
+            for action in ("httpGet", "tcpSocket")
+        )
+        return [host for path in paths if (host := _value_at(container, path))]
 
-    if found := sorted({host for one in pod.containers for host in hosts(one)}):
+    if names := sorted({host for container in pod.containers for host in hosts(container)}):
         reason = "probe or lifecycle host"
-        yield Violation(reason, f"{_use(pod.having(hosts))} {_named(reason, found)}")
+        yield StandardViolation(
+            reason, f"{_with_verb_use(pod.containers_where(hosts))} {_plural_list(reason, names)}"
+        )
 
 
-def _privileged(pod: _Pod) -> Iterator[Violation]:
+def _check_privileged(pod: _PodView) -> Iterator[StandardViolation]:
     setters, _ = pod.setters("privileged", bool)
     return _must_not("privileged", setters, "set securityContext.privileged=true")
 
 
-def _proc_mount(pod: _Pod) -> Iterator[Violation]:
-    setters, values = pod.setters("procMount", lambda one: one != "Default")
+def _check_proc_mount(pod: _PodView) -> Iterator[StandardViolation]:
+    setters, values = pod.setters("procMount", lambda value: value != "Default")
     action = f"set securityContext.procMount to {_quoted(sorted(set(values)))}"
     return _must_not("procMount", setters, action)
 
 
-def _selinux(pod: _Pod) -> Iterator[Violation]:
+def _check_selinux(pod: _PodView) -> Iterator[StandardViolation]:
     allowed = {"", *(name for name, since in _SELINUX_TYPES_SINCE.items() if pod.version >= since)}
     setters, options = pod.setters(
         "seLinuxOptions",
-        lambda one: bool(one.get("type", "") not in allowed or one.get("user") or one.get("role")),
+        lambda option: bool(
+            option.get("type", "") not in allowed or option.get("user") or option.get("role")
+        ),
     )
     if setters:
-        types = _named("type", sorted({one.get("type", "") for one in options} - allowed))
-        names = [name for name in ("user", "role") if any(one.get(name) for one in options)]
-        faults = "; ".join(filter(None, (types, *(f"{name} may not be set" for name in names))))
-        text = f"{' and '.join(setters)} set forbidden securityContext.seLinuxOptions: {faults}"
-        yield Violation("seLinuxOptions", text)
+        types = _plural_list(
+            "type", sorted({option.get("type", "") for option in options} - allowed)
+        )
+        names = [name for name in ("user", "role") if any(option.get(name) for option in options)]
+        problems = "; ".join(filter(None, (types, *(f"{name} may not be set" for name in names))))
+        detail = f"{' and '.join(setters)} set forbidden securityContext.seLinuxOptions: {problems}"
+        yield StandardViolation("seLinuxOptions", detail)
 
 
-def _seccomp(pod: _Pod) -> Iterator[Violation]:
-    setters, types = pod.setters("seccompProfile.type", lambda one: one not in _PROFILES)
+def _check_baseline_seccomp(pod: _PodView) -> Iterator[StandardViolation]:
+    setters, types = pod.setters(
+        "seccompProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
+    )
     return _must_not("seccompProfile", setters, f"set {_SECCOMP} to {_quoted(sorted(set(types)))}")
 
 
-def _sysctls(pod: _Pod) -> Iterator[Violation]:
+def _check_sysctls(pod: _PodView) -> Iterator[StandardViolation]:
     allowed = {name for name, since in SAFE_SYSCTLS_SINCE.items() if pod.version >= since}
-    names = [one["name"] for one in _at(pod.spec, "securityContext.sysctls") or ()]
-    if found := [name for name in names if name not in allowed]:
-        yield Violation("forbidden sysctls", ", ".join(found))
+    names = [sysctl["name"] for sysctl in _value_at(pod.spec, "securityContext.sysctls") or ()]
+    if unsafe := [name for name in names if name not in allowed]:
+        yield StandardViolation("forbidden sysctls", ", ".join(unsafe))
 
 
-def _host_process(pod: _Pod) -> Iterator[Violation]:
+def _check_host_process(pod: _PodView) -> Iterator[StandardViolation]:
     setters, _ = pod.setters("windowsOptions.hostProcess", bool)
     return _must_not("hostProcess", setters, "set securityContext.windowsOptions.hostProcess=true")
 
 
-def _escalation(pod: _Pod) -> Iterator[Violation]:
+def _check_privilege_escalation(pod: _PodView) -> Iterator[StandardViolation]:
     field = "securityContext.allowPrivilegeEscalation"
-    if not pod.is_windows and (found := pod.having(lambda one: _at(one, field) is not False)):
-        yield Violation("allowPrivilegeEscalation != false", f"{found} must set {field}=false")
+    if not pod.is_windows and (
+        containers := pod.containers_where(
+            lambda container: _value_at(container, field) is not False
+        )
+    ):
+        yield StandardViolation(
+            "allowPrivilegeEscalation != false", f"{containers} must set {field}=false"
+        )
 
 
-def _dropped_capabilities(pod: _Pod) -> Iterator[Violation]:
+def _check_restricted_capabilities(pod: _PodView) -> Iterator[StandardViolation]:
     field = "securityContext.capabilities.drop"
-    keeping = pod.having(lambda one: "ALL" not in (_at(one, field) or ()))
-    faults = [f'{keeping} must set {field}=["ALL"]'] if keeping else []
-    faults += _added(pod, frozenset({"NET_BIND_SERVICE"}))
-    if faults and not pod.is_windows:
-        yield Violation("unrestricted capabilities", "; ".join(faults))
+    keeping = pod.containers_where(
+        lambda container: "ALL" not in (_value_at(container, field) or ())
+    )
+    details = [f'{keeping} must set {field}=["ALL"]'] if keeping else []
+    details += _added_capabilities(pod, frozenset({"NET_BIND_SERVICE"}))
+    if details and not pod.is_windows:
+        yield StandardViolation("unrestricted capabilities", "; ".join(details))
 
 
-def _volume_types(pod: _Pod) -> Iterator[Violation]:
-    found = {one["name"]: one.keys() - _VOLUMES for one in pod.spec.get("volumes", ())}
-    if volumes := _named("volume", [name for name, types in found.items() if types]):
-        used = _named("restricted volume type", sorted(set().union(*found.values())))
-        yield Violation("restricted volume types", f"{_use(volumes)} {used}")
+def _check_restricted_volumes(pod: _PodView) -> Iterator[StandardViolation]:
+    forbidden_types = {
+        volume["name"]: volume.keys() - _RESTRICTED_VOLUME_FIELDS
+        for volume in pod.spec.get("volumes", ())
+    }
+    if volumes := _plural_list(
+        "volume", [name for name, types in forbidden_types.items() if types]
+    ):
+        used = _plural_list(
+            "restricted volume type", sorted(set().union(*forbidden_types.values()))
+        )
+        yield StandardViolation("restricted volume types", f"{_with_verb_use(volumes)} {used}")
 
 
-def _not_root(pod: _Pod) -> Iterator[Violation]:
+def _check_run_as_non_root(pod: _PodView) -> Iterator[StandardViolation]:
     reason, field = "runAsNonRoot != true", "securityContext.runAsNonRoot"
-    setters, _ = pod.setters("runAsNonRoot", lambda one: not one)
+    setters, _ = pod.setters("runAsNonRoot", lambda value: not value)
     yield from _must_not(reason, setters, f"set {field}=false")
-    if not setters and (found := pod.without("runAsNonRoot")):
-        yield Violation(reason, f"pod or {found} must set {field}=true")
+    if not setters and (containers := pod.containers_without("runAsNonRoot")):
+        yield StandardViolation(reason, f"pod or {containers} must set {field}=true")
 
 
-def _user(pod: _Pod) -> Iterator[Violation]:
-    setters, _ = pod.setters("runAsUser", lambda one: one == 0)
+def _check_run_as_user(pod: _PodView) -> Iterator[StandardViolation]:
+    setters, _ = pod.setters("runAsUser", lambda uid: uid == 0)
     return _must_not("runAsUser=0", setters, "set runAsUser=0")
 
 
-def _required_seccomp(pod: _Pod) -> Iterator[Violation]:
+def _check_restricted_seccomp(pod: _PodView) -> Iterator[StandardViolation]:
     if pod.is_windows:
         return
-    wrong = list(_seccomp(pod))
-    yield from wrong
-    if not wrong and (found := pod.without("seccompProfile")):
-        text = f'pod or {found} must set {_SECCOMP} to "RuntimeDefault" or "Localhost"'
-        yield Violation("seccompProfile", text)
+    forbidden = list(_check_baseline_seccomp(pod))
+    yield from forbidden
+    if not forbidden and (containers := pod.containers_without("seccompProfile")):
+        detail = f'pod or {containers} must set {_SECCOMP} to "RuntimeDefault" or "Localhost"'
+        yield StandardViolation("seccompProfile", detail)
 
 
 _BASELINE: Final = (
-    (_app_armor, 0),
-    (_capabilities, 0),
-    (_host_namespaces, 0),
-    (_host_paths, 0),
-    (_host_ports, 0),
-    (_probed_hosts, 34),
-    (_privileged, 0),
-    (_proc_mount, 0),
-    (_selinux, 0),
-    (_seccomp, 0),
-    (_sysctls, 0),
-    (_host_process, 0),
+    (_check_app_armor, 0),
+    (_check_baseline_capabilities, 0),
+    (_check_host_namespaces, 0),
+    (_check_host_path_volumes, 0),
+    (_check_host_ports, 0),
+    (_check_probe_hosts, 34),
+    (_check_privileged, 0),
+    (_check_proc_mount, 0),
+    (_check_selinux, 0),
+    (_check_baseline_seccomp, 0),
+    (_check_sysctls, 0),
+    (_check_host_process, 0),
 )
-"""Each check with the version that first has it."""
+"""Each check with the Kubernetes minor version that introduced it."""
 _RESTRICTED: Final = (
-    (_escalation, 8),
-    (_dropped_capabilities, 22),
-    (_volume_types, 0),
-    (_not_root, 0),
-    (_user, 23),
-    (_required_seccomp, 19),
+    (_check_privilege_escalation, 8),
+    (_check_restricted_capabilities, 22),
+    (_check_restricted_volumes, 0),
+    (_check_run_as_non_root, 0),
+    (_check_run_as_user, 23),
+    (_check_restricted_seccomp, 19),
 )
-_REPLACES: Final = {
-    _dropped_capabilities: _capabilities,
-    _volume_types: _host_paths,
-    _required_seccomp: _seccomp,
+_OVERRIDES: Final = {
+    _check_restricted_capabilities: _check_baseline_capabilities,
+    _check_restricted_volumes: _check_host_path_volumes,
+    _check_restricted_seccomp: _check_baseline_seccomp,
 }
+"""The `baseline` check that each `restricted` check replaces."""

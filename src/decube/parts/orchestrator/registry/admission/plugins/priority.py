@@ -1,4 +1,4 @@
-"""Priority: a pod gets the number of its PriorityClass, which it cannot choose itself."""
+"""The Priority admission plugin: resolves a pod's `priorityClassName` to its `priority`."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, PRIORITY_CLASSES
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod, PriorityClass
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 _NODE_CRITICAL: Final = (
@@ -19,7 +20,7 @@ _CLUSTER_CRITICAL: Final = (
     "Used for system critical pods that must run in the cluster, but can be moved to another node "
     "if necessary."
 )
-SYSTEM_PRIORITY_CLASSES: Final[tuple[Object, ...]] = (
+SYSTEM_PRIORITY_CLASSES: Final[tuple[PriorityClass, ...]] = (
     {
         "metadata": {"name": "system-node-critical"},
         "value": SYSTEM_PRIORITIES["system-node-critical"],
@@ -31,54 +32,70 @@ SYSTEM_PRIORITY_CLASSES: Final[tuple[Object, ...]] = (
         "description": _CLUSTER_CRITICAL,
     },
 )
-"""The classes that exist from the start."""
-_USUAL: Final[Object] = {"value": 0, "preemptionPolicy": "PreemptLowerPriority"}
+"""The PriorityClasses that every cluster has."""
+_NO_CLASS: Final[PriorityClass] = {"value": 0, "preemptionPolicy": "PreemptLowerPriority"}
 
 
-async def set_priority(pod: Object, known: Listers | None) -> None:
-    """Set the priority of a pod. Raises `Refused`."""
+async def admit_priority(pod: Pod, listers: Listers | None) -> None:
+    """Set `priority` and `preemptionPolicy` from the pod's PriorityClass. Raises `StatusError`."""
     spec, name = pod["spec"], pod["metadata"].get("name", "")
-    wanted = spec.get("priorityClassName", "")
-    found = await _class_of(wanted, known)
-    if found is None:
-        raise forbidden(PODS, name, f"no PriorityClass with name {wanted} was found")
-    if "metadata" in found:
-        spec["priorityClassName"] = found["metadata"]["name"]
-    for field, title, value in (
-        ("priority", "integer value of priority", found["value"]),
-        ("preemptionPolicy", "string value of PreemptionPolicy", found.get("preemptionPolicy")),
-    ):
-        if value is None:
-            continue
-        if spec.get(field) not in (None, value):
-            text = (
-                f"the {title} ({spec[field]}) must not be provided in pod spec; priority admission "
-                f"controller computed {value} from the given PriorityClass name"
-            )
-            raise forbidden(PODS, name, text)
-        spec[field] = value
+    class_name = spec.get("priorityClassName", "")
+    priority_class = await _find_class(class_name, listers)
+    if priority_class is None:
+        raise forbidden(PODS, name, f"no PriorityClass with name {class_name} was found")
+    if "metadata" in priority_class:
+        spec["priorityClassName"] = priority_class["metadata"]["name"]
+    priority = priority_class["value"]
+    _require_computed(name, "integer value of priority", spec.get("priority"), priority)
+    spec["priority"] = priority
+    if (policy := priority_class.get("preemptionPolicy")) is not None:
+        _require_computed(
+            name, "string value of PreemptionPolicy", spec.get("preemptionPolicy"), policy
+        )
+        spec["preemptionPolicy"] = policy
 
 
-async def _class_of(name: str, known: Listers | None) -> Object | None:
-    """Return the class with a name, or the default one without a name."""
-    if known is None:
-        built_in = (one for one in SYSTEM_PRIORITY_CLASSES if one["metadata"]["name"] == name)
-        found = next(built_in, None) if name else _USUAL
-        return found and {**found, "preemptionPolicy": "PreemptLowerPriority"}
+def _require_computed(pod_name: str, label: str, given: object, computed: object) -> None:
+    if given not in (None, computed):
+        message = (
+            f"the {label} ({given}) must not be provided in pod spec; priority admission "
+            f"controller computed {computed} from the given PriorityClass name"
+        )
+        raise forbidden(PODS, pod_name, message)
+
+
+async def _find_class(name: str, listers: Listers | None) -> PriorityClass | None:
+    """Return the named PriorityClass, or the `globalDefault` one if `name` is empty."""
+    if listers is None:
+        built_in = (
+            candidate
+            for candidate in SYSTEM_PRIORITY_CLASSES
+            if candidate["metadata"]["name"] == name
+        )
+        priority_class = next(built_in, None) if name else _NO_CLASS
+        return (
+            None
+            if priority_class is None
+            else {**priority_class, "preemptionPolicy": "PreemptLowerPriority"}
+        )
     if name:
-        return await known.get(PRIORITY_CLASSES, "", name)
-    defaults = [one for one in await known.all(PRIORITY_CLASSES) if one.get("globalDefault")]
-    return min(defaults, key=lambda one: int(one["value"]), default=_USUAL)
+        return await listers.get(PRIORITY_CLASSES, "", name)
+    defaults = [
+        candidate
+        for candidate in await listers.all(PRIORITY_CLASSES)
+        if candidate.get("globalDefault")
+    ]
+    return min(defaults, key=lambda candidate: int(candidate["value"]), default=_NO_CLASS)
 
 
-async def check_priority_class(item: Object, known: Listers | None) -> None:
-    """Refuse a second default class. Raises `Refused`."""
-    if known is None or not item.get("globalDefault"):
+async def validate_single_default(priority_class: PriorityClass, listers: Listers | None) -> None:
+    """Reject a second PriorityClass with `globalDefault`. Raises `StatusError`."""
+    if listers is None or not priority_class.get("globalDefault"):
         return
-    for other in await known.all(PRIORITY_CLASSES):
-        if other.get("globalDefault"):
-            text = (
-                f"PriorityClass {other['metadata']['name']} is already marked as default. Only one "
+    for existing in await listers.all(PRIORITY_CLASSES):
+        if existing.get("globalDefault"):
+            message = (
+                f"PriorityClass {name_of(existing)} is already marked as default. Only one "
                 "default can exist"
             )
-            raise forbidden(PRIORITY_CLASSES, item["metadata"]["name"], text)
+            raise forbidden(PRIORITY_CLASSES, priority_class["metadata"]["name"], message)

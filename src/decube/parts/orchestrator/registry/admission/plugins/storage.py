@@ -1,11 +1,8 @@
-"""StorageObjectInUseProtection: claims and volumes get finalizers, which a controller removes.
-
-PersistentVolumeClaimResize: a claim grows only if its class allows that.
-"""
+"""The StorageObjectInUseProtection and PersistentVolumeClaimResize admission plugins."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import (
@@ -16,7 +13,7 @@ from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import storage_class_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
@@ -24,46 +21,49 @@ CLAIM_FINALIZER: Final = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER: Final = "kubernetes.io/pv-protection"
 
 
-async def protect_claim(claim: Object, known: Listers | None) -> None:
-    """Keep a claim until no pod uses it."""
-    _protect(claim, CLAIM_FINALIZER, known)
+async def protect_claim(claim: PersistentVolumeClaim, listers: Listers | None) -> None:
+    """Add the finalizer that keeps a claim while a pod uses it."""
+    _add_finalizer(claim, CLAIM_FINALIZER, listers)
 
 
-async def protect_volume(volume: Object, known: Listers | None) -> None:
-    """Keep a volume until no claim has it."""
-    _protect(volume, VOLUME_FINALIZER, known)
+async def protect_volume(volume: PersistentVolume, listers: Listers | None) -> None:
+    """Add the finalizer that keeps a PersistentVolume while it is bound."""
+    _add_finalizer(volume, VOLUME_FINALIZER, listers)
 
 
-def _protect(item: Object, finalizer: str, known: Listers | None) -> None:
+def _add_finalizer(
+    item: PersistentVolume | PersistentVolumeClaim, finalizer: str, listers: Listers | None
+) -> None:
     finalizers = item["metadata"].get("finalizers", [])
-    if known is not None and finalizer not in finalizers:
+    if listers is not None and finalizer not in finalizers:
         item["metadata"]["finalizers"] = [*finalizers, finalizer]
 
 
-async def check_growth(request: AdmissionAttributes, known: Listers | None) -> None:
-    """Refuse a larger claim that no program would enlarge. Raises `Refused`."""
-    item, old = request.item, request.old
+async def validate_claim_resize(attributes: AdmissionAttributes, listers: Listers | None) -> None:
+    """Reject the expansion of a claim that is unbound or whose StorageClass forbids it."""
+    new = cast("PersistentVolumeClaim | None", attributes.new)
+    old = cast("PersistentVolumeClaim | None", attributes.old)
     if (
-        request.kind is not PERSISTENT_VOLUME_CLAIMS
-        or request.client.subresource
-        or item is None
+        attributes.kind is not PERSISTENT_VOLUME_CLAIMS
+        or attributes.options.subresource
+        or new is None
         or old is None
     ):
         return
-    if known is None or _size(item) <= _size(old):
+    if listers is None or _requested_storage(new) <= _requested_storage(old):
         return
     if old["status"].get("phase") != "Bound":
-        text = "Only bound persistent volume claims can be expanded"
-        raise forbidden(PERSISTENT_VOLUME_CLAIMS, request.name, text)
-    name = storage_class_of(item)
-    found = await known.get(STORAGE_CLASSES, "", name) if name else None
-    if found is None or not found.get("allowVolumeExpansion"):
-        text = (
+        message = "Only bound persistent volume claims can be expanded"
+        raise forbidden(PERSISTENT_VOLUME_CLAIMS, attributes.name, message)
+    name = storage_class_of(new)
+    storage_class = await listers.get(STORAGE_CLASSES, "", name) if name else None
+    if storage_class is None or not storage_class.get("allowVolumeExpansion"):
+        message = (
             "only dynamically provisioned pvc can be resized and the storageclass that provisions "
             "the pvc must support resize"
         )
-        raise forbidden(PERSISTENT_VOLUME_CLAIMS, request.name, text)
+        raise forbidden(PERSISTENT_VOLUME_CLAIMS, attributes.name, message)
 
 
-def _size(claim: Object) -> int:
+def _requested_storage(claim: PersistentVolumeClaim) -> int:
     return parse_quantity(claim["spec"]["resources"].get("requests", {}).get("storage", "0")).nano

@@ -1,1 +1,1 @@
-"""Policies in CEL that check requests in this server."""
+"""ValidatingAdmissionPolicies and MutatingAdmissionPolicies: admission by CEL expressions."""

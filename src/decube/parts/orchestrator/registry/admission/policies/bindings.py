@@ -1,126 +1,150 @@
-"""Policies with their bindings, prepared for matching."""
+"""Joins admission policies with their bindings, and resolves the bindings' `paramRef`."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
 
 from decube.model.label_selector import read_selector
-from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.admission.matching import Match
+from decube.parts.orchestrator.model.api import (
+    MutatingAdmissionPolicy,
+    MutatingAdmissionPolicyBinding,
+    ValidatingAdmissionPolicy,
+    ValidatingAdmissionPolicyBinding,
+)
+from decube.parts.orchestrator.model.metadata import labels_of, name_of
+from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from decube.parts.orchestrator.model.api import NamedRuleWithOperations
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
-_VERSION: Final = "admissionregistration.k8s.io/v1"
-_ALL: Final = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/*"]}
+AnyPolicy: TypeAlias = MutatingAdmissionPolicy | ValidatingAdmissionPolicy
+AnyBinding: TypeAlias = MutatingAdmissionPolicyBinding | ValidatingAdmissionPolicyBinding
+PolicyT = TypeVar("PolicyT", bound=AnyPolicy)
+BindingT = TypeVar("BindingT", bound=AnyBinding)
+_MATCH_ALL: Final[NamedRuleWithOperations] = {
+    "apiGroups": ["*"],
+    "apiVersions": ["*"],
+    "operations": ["*"],
+    "resources": ["*/*"],
+}
 
 
-class Policy(NamedTuple):
-    """A policy, and for which requests it and each of its bindings are."""
+@dataclass(frozen=True, slots=True)
+class BoundPolicy(Generic[PolicyT, BindingT]):
+    """An admission policy and its bindings, each with the matcher for its resource rules."""
 
-    source: Object
-    match: Match
-    bindings: list[tuple[Object, Match]]
+    source: PolicyT
+    matcher: RequestMatcher
+    bindings: list[tuple[BindingT, RequestMatcher]]
 
     @property
     def name(self) -> str:
-        """Its name, as in messages."""
-        return str(self.source["metadata"]["name"])
+        """The name of the policy."""
+        return name_of(self.source)
 
     @property
-    def is_strict(self) -> bool:
-        """Whether a request is refused if the policy fails."""
-        return bool(self.source["spec"].get("failurePolicy") != "Ignore")
+    def fails_closed(self) -> bool:
+        """Whether an error in the policy denies the request: `failurePolicy` is not `Ignore`."""
+        return self.source["spec"].get("failurePolicy") != "Ignore"
 
     @property
     def variables(self) -> tuple[tuple[str, str], ...]:
-        """The variables that it defines, each with its expression."""
-        found = self.source["spec"].get("variables") or ()
-        return tuple((one["name"], one["expression"]) for one in found)
+        """The name and expression of each entry in `spec.variables`."""
+        variables = self.source["spec"].get("variables") or ()
+        return tuple((variable["name"], variable["expression"]) for variable in variables)
 
 
-class BoundPolicies:
-    """The policies of a kind that have bindings, by name."""
+class PolicySource(Generic[PolicyT, BindingT]):
+    """Lists the mutating or the validating policies that have at least one binding."""
 
-    def __init__(self, kind: str, known: Listers) -> None:
-        self._kind = kind_of(_VERSION, kind)
-        self._binding_kind = kind_of(_VERSION, f"{kind}Binding")
-        self._known = known
-        self._seen: tuple[list[Object], list[Object]] = ([], [])
-        self._policies: list[Policy] = []
+    def __init__(
+        self, kind: ResourceKind[PolicyT], binding_kind: ResourceKind[BindingT], listers: Listers
+    ) -> None:
+        self._kind = kind
+        self._binding_kind = binding_kind
+        self._listers = listers
+        self._last_inputs: tuple[list[PolicyT], list[BindingT]] = ([], [])
+        self._policies: list[BoundPolicy[PolicyT, BindingT]] = []
 
-    async def all(self) -> list[Policy]:
-        """Return all policies. They are prepared again only after a change."""
-        policies = await self._known.all(self._kind)
-        bindings = await self._known.all(self._binding_kind)
-        if policies is not self._seen[0] or bindings is not self._seen[1]:
-            self._policies = list(_prepared(policies, bindings))
-            self._seen = (policies, bindings)
+    async def all(self) -> list[BoundPolicy[PolicyT, BindingT]]:
+        """Return the policies, sorted by name. They are rebuilt only after a change."""
+        policies = await self._listers.all(self._kind)
+        bindings = await self._listers.all(self._binding_kind)
+        if policies is not self._last_inputs[0] or bindings is not self._last_inputs[1]:
+            self._policies = list(_join(policies, bindings))
+            self._last_inputs = (policies, bindings)
         return self._policies
 
 
-def _prepared(policies: list[Object], bindings: list[Object]) -> Iterator[Policy]:
+def _join(
+    policies: list[PolicyT], bindings: list[BindingT]
+) -> Iterator[BoundPolicy[PolicyT, BindingT]]:
     for policy in policies:
-        own = [one for one in bindings if one["spec"]["policyName"] == policy["metadata"]["name"]]
-        if own:
-            chosen = policy["spec"]["matchConstraints"]
-            matches = [one["spec"].get("matchResources") or {} for one in own]
-            yield Policy(
-                policy,
-                Match(chosen.get("resourceRules") or (), chosen),
-                [
-                    (one, Match(match.get("resourceRules") or (_ALL,), match))
-                    for one, match in zip(own, matches, strict=True)
-                ],
-            )
+        bound = [
+            (binding, _binding_matcher(binding))
+            for binding in bindings
+            if binding["spec"]["policyName"] == name_of(policy)
+        ]
+        if bound:
+            constraints = policy["spec"]["matchConstraints"]
+            matcher = RequestMatcher(constraints.get("resourceRules") or (), constraints)
+            yield BoundPolicy(policy, matcher, bound)
 
 
-# MERGED The parameters of a policy: objects to which its bindings refer.
+def _binding_matcher(binding: AnyBinding) -> RequestMatcher:
+    resources = binding["spec"].get("matchResources") or {}
+    return RequestMatcher(resources.get("resourceRules") or (_MATCH_ALL,), resources)
 
 
-class Misconfigured(Exception):
-    """A binding that cannot be used for a request."""
+class BindingMisconfigured(Exception):
+    """The `paramKind` or `paramRef` of a binding cannot be resolved for a request."""
 
 
-async def params_for(
-    policy: Object, binding: Object, request: AdmissionAttributes, known: Listers
+async def collect_params(
+    policy: AnyPolicy, binding: AnyBinding, attributes: AdmissionAttributes, listers: Listers
 ) -> list[Object | None]:
-    """Return the parameters; a policy is evaluated for each. Raises `Misconfigured`."""
-    wanted, reference = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")
-    if wanted is None or reference is None:
+    """Return the parameter objects, for each of which the policy is evaluated once.
+
+    A policy without parameters gets `[None]`. Raises `BindingMisconfigured`.
+    """
+    param_kind, reference = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")
+    if param_kind is None or reference is None:
         return [None]
-    kind = known.kind_named(wanted["apiVersion"], wanted["kind"])
+    kind = listers.find_kind(param_kind["apiVersion"], param_kind["kind"])
     if kind is None:
-        text = f"{wanted['apiVersion']}, Kind={wanted['kind']}"
-        raise Misconfigured(f"failed to find resource referenced by paramKind: '{text}'")
+        message = f"{param_kind['apiVersion']}, Kind={param_kind['kind']}"
+        raise BindingMisconfigured(f"failed to find resource referenced by paramKind: '{message}'")
     namespace = reference.get("namespace") or ""
     if namespace and not kind.is_namespaced:
-        text = "paramRef.namespace must not be provided for a cluster-scoped `paramKind`"
-        raise Misconfigured(text)
+        message = "paramRef.namespace must not be provided for a cluster-scoped `paramKind`"
+        raise BindingMisconfigured(message)
     if kind.is_namespaced:
-        namespace = namespace or request.namespace
+        namespace = namespace or attributes.namespace
         if not namespace:
-            text = (
+            message = (
                 "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
                 "resources"
             )
-            raise Misconfigured(text)
+            raise BindingMisconfigured(message)
     if name := reference.get("name"):
-        found = await known.get(kind, namespace, name)
-        params: list[Object | None] = [] if found is None else [found]
+        named = await listers.get(kind, namespace, name)
+        params: list[Object | None] = [] if named is None else [named]
     else:
         selector = read_selector(reference.get("selector") or {})
         params = [
-            one
-            for one in await known.all(kind, namespace)
-            if selector.matches(one["metadata"].get("labels") or {})
+            candidate
+            for candidate in await listers.all(kind, namespace)
+            if selector.matches(labels_of(candidate))
         ]
     if not params and reference.get("parameterNotFoundAction") == "Deny":
-        raise Misconfigured(
+        raise BindingMisconfigured(
             "no params found for policy binding with `Deny` parameterNotFoundAction"
         )
     return params

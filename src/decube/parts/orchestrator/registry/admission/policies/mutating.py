@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicies: expressions that change the objects of requests."""
+"""Evaluates MutatingAdmissionPolicies, whose CEL expressions return a patch for the object."""
 
 from __future__ import annotations
 
@@ -11,243 +11,283 @@ from decube.parts.orchestrator.model.errors import (
     forbidden,
     internal_error,
 )
-from decube.parts.orchestrator.model.schema.types import type_of
-from decube.parts.orchestrator.registry.admission.attributes import object_in, request_in
-from decube.parts.orchestrator.registry.admission.expressions import data_of, excluded_by
-from decube.parts.orchestrator.registry.admission.matching import namespace_of
-from decube.parts.orchestrator.registry.admission.policies.bindings import (
-    BoundPolicies,
-    Misconfigured,
-    params_for,
+from decube.parts.orchestrator.model.kinds import (
+    MUTATING_ADMISSION_POLICIES,
+    MUTATING_ADMISSION_POLICY_BINDINGS,
 )
-from decube.parts.orchestrator.registry.cel.object_literals import OBJECT, PATCHES, Wanted, untyped
-from decube.parts.orchestrator.registry.cel.protocol import Evaluation
+from decube.parts.orchestrator.model.schema.types import type_of
+from decube.parts.orchestrator.registry.admission.attributes import (
+    Defaulter,
+    convert_attributes,
+    convert_object,
+)
+from decube.parts.orchestrator.registry.admission.expressions import (
+    cel_variables,
+    evaluate_match_conditions,
+)
+from decube.parts.orchestrator.registry.admission.matching import namespace_object
+from decube.parts.orchestrator.registry.admission.policies.bindings import (
+    BindingMisconfigured,
+    PolicySource,
+    collect_params,
+)
+from decube.parts.orchestrator.registry.cel.object_literals import (
+    OBJECT,
+    PATCHES,
+    ResultType,
+    strip_type_names,
+)
+from decube.parts.orchestrator.registry.cel.protocol import EvaluationRequest
 from decube.parts.orchestrator.registry.field_manager import type_of_kind
-from decube.parts.orchestrator.registry.patches.json_patch import UnequalValue, apply_json_patch
-from decube.parts.orchestrator.registry.patches.managed.apply import Malformed, configured
-from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, Shape, shape_of
+from decube.parts.orchestrator.registry.patches.json_patch import PatchTestFailed, apply_json_patch
+from decube.parts.orchestrator.registry.patches.managed.apply import (
+    InvalidConfiguration,
+    configured_fields,
+)
+from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS, Shape, shape_of
 from decube.parts.orchestrator.registry.patches.managed.typed_values import merge
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from decube.parts.orchestrator.model.api import (
+        MutatingAdmissionPolicy,
+        MutatingAdmissionPolicyBinding,
+        Mutation,
+    )
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
-    from decube.parts.orchestrator.registry.admission.policies.bindings import Policy
-    from decube.parts.orchestrator.registry.admission.reinvocation import Again
+    from decube.parts.orchestrator.registry.admission.policies.bindings import BoundPolicy
+    from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
-    Complete = Callable[[AdmissionAttributes, Object], Object]
+    _Policy = BoundPolicy[MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding]
+    _Failure = tuple[str, Reason]
 
 
-class PolicyFailed(StatusError):
-    """A request that a policy cannot change. The status is 403 for all reasons."""
+class MutationFailed(StatusError):
+    """A MutatingAdmissionPolicy failed to evaluate. The HTTP code is 403 for every `reason`."""
 
     @property
     def code(self) -> int:
-        """The HTTP status."""
+        """The HTTP status code."""
         return CODES["Forbidden"]
 
 
-class _Call(NamedTuple):
-    """A policy with one of its bindings and parameters, and the version that it wants."""
+class _Invocation(NamedTuple):
+    """A policy with one binding and one parameter object, and the version that it matched."""
 
-    policy: Policy
+    policy: _Policy
     binding: str
     params: Object | None
     kind: ResourceKind
 
     @property
-    def place(self) -> tuple[str, ...]:
-        """What identifies it."""
+    def key(self) -> tuple[str, ...]:
+        """The identity of this invocation, for `reinvocationPolicy`."""
         metadata = (self.params or {}).get("metadata", {})
         names = metadata.get("namespace", ""), metadata.get("name", "")
         return self.policy.name, self.binding, *names
 
 
-class MutatingPolicies:
-    """The policies of a cluster. `complete` reads an object that one has changed."""
+class MutatingPolicyDispatcher:
+    """The MutatingAdmissionPolicy admission plugin."""
 
-    def __init__(self, known: Listers, process: CelEvaluator, complete: Complete) -> None:
-        self._known = known
-        self._process = process
-        self._complete = complete
-        self._policies = BoundPolicies("MutatingAdmissionPolicy", known)
+    def __init__(self, listers: Listers, cel: CelEvaluator, defaulter: Defaulter) -> None:
+        self._listers = listers
+        self._cel = cel
+        self._defaulter = defaulter
+        self._policies = PolicySource(
+            MUTATING_ADMISSION_POLICIES, MUTATING_ADMISSION_POLICY_BINDINGS, listers
+        )
 
-    async def change(self, request: AdmissionAttributes, again: Again, *, is_first: bool) -> bool:
-        """Change the object. Return whether that was necessary. Raises `StatusError`."""
+    async def mutate(
+        self,
+        attributes: AdmissionAttributes,
+        reinvocation: ReinvocationContext,
+        *,
+        is_first_pass: bool,
+    ) -> bool:
+        """Apply all matching policies. Return whether the object changed. Raises `StatusError`."""
         policies = await self._policies.all()
-        if not policies or request.item is None:
+        if not policies or attributes.new is None:
             return False
-        if not is_first:
-            again.return_to(request.item)
-        failures: list[tuple[str, Reason]] = []
+        if not is_first_pass:
+            reinvocation.begin_second_pass(attributes.new)
+        failures: list[_Failure] = []
         is_changed = False
-        for call in await self._calls(policies, request, failures):
-            if not is_first and call.place not in again.wanted:
+        for invocation in await self._matching_invocations(policies, attributes, failures):
+            if not is_first_pass and invocation.key not in reinvocation.to_reinvoke:
                 continue
-            before = request.item
-            if not await self._follow(call, request, failures):
+            previous = attributes.new
+            if not await self._invoke(invocation, attributes, failures):
                 continue
-            if request.item != before:
+            if attributes.new != previous:
                 is_changed = True
-                again.want_called()
-            if call.policy.source["spec"].get("reinvocationPolicy") == "IfNeeded":
-                again.called.add(call.place)
-        again.leave(request.item)
+                reinvocation.mark_mutated()
+            if invocation.policy.source["spec"].get("reinvocationPolicy") == "IfNeeded":
+                reinvocation.invoked.add(invocation.key)
+        reinvocation.end_pass(attributes.new)
         if failures:
-            text, reason = failures[0]
-            details = forbidden(request.kind, request.name, text).details
+            first_message, reason = failures[0]
+            details = forbidden(attributes.kind, attributes.name, first_message).details
             causes = [{"message": message} for message, _ in failures]
-            raise PolicyFailed(reason, text, **{**details, "causes": causes})
+            raise MutationFailed(reason, first_message, **{**details, "causes": causes})
         return is_changed
 
-    async def _calls(
+    async def _matching_invocations(
         self,
-        policies: list[Policy],
-        request: AdmissionAttributes,
-        failures: list[tuple[str, Reason]],
-    ) -> list[_Call]:
-        """Return which policies are for a request."""
-        found = []
+        policies: list[_Policy],
+        attributes: AdmissionAttributes,
+        failures: list[_Failure],
+    ) -> list[_Invocation]:
+        """Return each combination of policy, binding and parameter that matches a request."""
+        invocations = []
         for policy in policies:
-            kind = await policy.match.kind_for(request, self._known)
-            for binding, match in policy.bindings if kind else ():
-                if kind is None or await match.kind_for(request, self._known) is None:
+            kind = await policy.matcher.matched_kind(attributes, self._listers)
+            for binding, matcher in policy.bindings if kind else ():
+                if kind is None or await matcher.matched_kind(attributes, self._listers) is None:
                     continue
                 name = binding["metadata"]["name"]
                 try:
-                    params = await params_for(policy.source, binding, request, self._known)
-                except Misconfigured as error:
-                    text = f"failed to configure binding: {error}"
-                    _add_failure(failures, policy, name, text, "Forbidden")
+                    params = await collect_params(policy.source, binding, attributes, self._listers)
+                except BindingMisconfigured as error:
+                    message = f"failed to configure binding: {error}"
+                    _add_failure(failures, policy, name, message, "Forbidden")
                     continue
-                found += [_Call(policy, name, one, kind) for one in params]
-        return found
+                invocations += [_Invocation(policy, name, param, kind) for param in params]
+        return invocations
 
-    async def _follow(
-        self, call: _Call, request: AdmissionAttributes, failures: list[tuple[str, Reason]]
+    async def _invoke(
+        self, invocation: _Invocation, attributes: AdmissionAttributes, failures: list[_Failure]
     ) -> bool:
-        """Change an object as a policy says. Return whether its conditions are met."""
-        spec = call.policy.source["spec"]
-        data = await self._data(call, request)
+        """Apply a policy's mutations. Return False if its `matchConditions` are not met."""
+        spec = invocation.policy.source["spec"]
+        variables = await self._cel_variables(invocation, attributes)
         conditions = spec.get("matchConditions") or ()
-        is_excluded, error = await excluded_by(self._process, conditions, data)
+        is_excluded, error = await evaluate_match_conditions(self._cel, conditions, variables)
         if error:
-            _add_failure(failures, call.policy, call.binding, error, "Invalid")
+            _add_failure(failures, invocation.policy, invocation.binding, error, "Invalid")
         if is_excluded or error:
             return False
         for mutation in spec["mutations"]:
             try:
-                item = await self._changed(call, mutation, request)
-                request.item = self._complete(request, item)
-            except StatusError as refused:
-                raise internal_error(refused.message) from refused
+                mutated = await self._apply_mutation(invocation, mutation, attributes)
+                attributes.new = self._defaulter(attributes, mutated)
+            except StatusError as status_error:
+                raise internal_error(status_error.message) from status_error
             except (ValueError, TypeError) as failure:
-                _add_failure(failures, call.policy, call.binding, str(failure), "Invalid")
+                _add_failure(
+                    failures, invocation.policy, invocation.binding, str(failure), "Invalid"
+                )
         return True
 
-    async def _data(self, call: _Call, request: AdmissionAttributes) -> dict[str, Any]:
-        namespaced = request.kind.is_namespaced
-        namespace = await namespace_of(request, self._known) if namespaced else None
-        seen = await request_in(request, call.kind, self._known.converter)
-        found = data_of(seen, call.kind)
-        return {**found, "params": call.params, "namespaceObject": namespace}
+    async def _cel_variables(
+        self, invocation: _Invocation, attributes: AdmissionAttributes
+    ) -> dict[str, Any]:
+        namespaced = attributes.kind.is_namespaced
+        namespace = await namespace_object(attributes, self._listers) if namespaced else None
+        converted = await convert_attributes(attributes, invocation.kind, self._listers.converter)
+        variables = cel_variables(converted, invocation.kind)
+        return {**variables, "params": invocation.params, "namespaceObject": namespace}
 
-    async def _changed(self, call: _Call, mutation: Object, request: AdmissionAttributes) -> Object:
-        """Return what a mutation makes of an object. Raises `ValueError` and `TypeError`."""
+    async def _apply_mutation(
+        self, invocation: _Invocation, mutation: Mutation, attributes: AdmissionAttributes
+    ) -> Object:
+        """Return the object after one mutation. Raises `ValueError` and `TypeError`."""
         is_patch = mutation["patchType"] == "JSONPatch"
-        source = mutation["jsonPatch" if is_patch else "applyConfiguration"]
-        wanted: Wanted = PATCHES if is_patch else OBJECT
-        data = await self._data(call, request)
-        evaluation = Evaluation((source["expression"],), data, call.policy.variables, wanted=wanted)
-        (result,) = await self._process.evaluate(evaluation)
-        if result.error:
-            text = f"expression '{source['expression'].strip()}' resulted in error: {result.error}"
-            raise ValueError(text)
-        item: Object = data["object"]
-        after = (
-            with_patch(item, result.value)
-            if is_patch
-            else with_configuration(item, result.value, call.kind)
+        source = mutation["jsonPatch"] if is_patch else mutation["applyConfiguration"]
+        result_type: ResultType = PATCHES if is_patch else OBJECT
+        variables = await self._cel_variables(invocation, attributes)
+        evaluation = EvaluationRequest(
+            (source["expression"],), variables, invocation.policy.variables, result_type=result_type
         )
-        return await object_in(after, request.kind, self._known.converter)
+        (result,) = await self._cel.evaluate(evaluation)
+        if result.error:
+            message = (
+                f"expression '{source['expression'].strip()}' resulted in error: {result.error}"
+            )
+            raise ValueError(message)
+        item: Object = variables["object"]
+        mutated = (
+            _apply_patch(item, result.value)
+            if is_patch
+            else _apply_configuration(item, result.value, invocation.kind)
+        )
+        return await convert_object(mutated, attributes.kind, self._listers.converter)
 
 
 def _add_failure(
-    failures: list[tuple[str, Reason]], policy: Policy, binding: str, text: str, reason: Reason
+    failures: list[_Failure], policy: _Policy, binding: str, message: str, reason: Reason
 ) -> None:
-    """Note why a policy failed, if that matters."""
-    if policy.is_strict:
-        about = f"policy '{policy.name}' with binding '{binding}'"
-        failures.append((f"{about} denied request: {text}", reason))
+    """Record the failure of a policy, unless its `failurePolicy` is `Ignore`."""
+    if policy.fails_closed:
+        source = f"policy '{policy.name}' with binding '{binding}'"
+        failures.append((f"{source} denied request: {message}", reason))
 
 
-# MERGED What the value of an expression makes of an object: a configuration to apply, or a JSON patch.
-
-
-def with_configuration(item: Object, value: Any, kind: ResourceKind) -> Object:  # noqa: ANN401
-    """Return an object with the fields of an `Object`. Raises `ValueError` and `TypeError`."""
+def _apply_configuration(item: Object, value: JsonValue, kind: ResourceKind) -> Object:
+    """Merge the result of an `applyConfiguration`. Raises `ValueError` and `TypeError`."""
     names = {name: item[name] for name in ("apiVersion", "kind")}
-    config = {**untyped(value, OBJECT), **names}
-    is_part = item["kind"] != kind.kind
-    own = type_of(item["apiVersion"], item["kind"]) if is_part else ""
-    shape = shape_of(own) if is_part else type_of_kind(kind).shape
+    config = {**strip_type_names(value, OBJECT), **names}
+    is_subresource = item["kind"] != kind.kind
+    type_name = type_of(item["apiVersion"], item["kind"]) if is_subresource else ""
+    shape = shape_of(type_name) if is_subresource else type_of_kind(kind).shape
     try:
-        configured(config, shape)
-    except Malformed as error:
-        text = f"error applying patch: failed to convert patch object to typed object: {error}"
-        raise ValueError(text) from error
-    if found := list(_atomics(config, shape, "")):
-        text = f"may not mutate atomic arrays, maps or structs: {', '.join(found)}"
-        raise ValueError(f"error applying patch: invalid ApplyConfiguration: {text}")
+        configured_fields(config, shape)
+    except InvalidConfiguration as error:
+        message = f"error applying patch: failed to convert patch object to typed object: {error}"
+        raise ValueError(message) from error
+    if atomic_paths := list(_atomic_paths(config, shape, "")):
+        message = f"may not mutate atomic arrays, maps or structs: {', '.join(atomic_paths)}"
+        raise ValueError(f"error applying patch: invalid ApplyConfiguration: {message}")
     merged: Object = merge(item, config, shape)
     return merged
 
 
-def with_patch(item: Object, value: Any) -> Object:  # noqa: ANN401 - any JSON
-    """Return an object with the operations of a list. Raises `ValueError` and `TypeError`.
+def _apply_patch(item: Object, value: JsonValue) -> Object:
+    """Apply the result of a `jsonPatch`. Raises `ValueError` and `TypeError`.
 
-    If a `test` fails, the object stays as it is.
+    A failed `test` operation leaves the object unchanged.
     """
     operations = []
-    for one in value:
-        operation = {name: found for name, found in one.items() if name != "="}
+    for literal in value:
+        operation = {name: field for name, field in literal.items() if name != "="}
         if "value" in operation:
-            operation["value"] = untyped(operation["value"], _root_of(operation["value"]))
+            operation["value"] = strip_type_names(
+                operation["value"], _literal_type(operation["value"])
+            )
         operations.append(operation)
     try:
         patched: Object = apply_json_patch(item, operations)
     except StatusError as error:
-        if isinstance(error.__cause__, UnequalValue):
+        if isinstance(error.__cause__, PatchTestFailed):
             return item
         raise ValueError(f"JSON Patch: {error.__cause__ or error.message}") from error
     return patched
 
 
-def _root_of(value: Any) -> str:  # noqa: ANN401 - any JSON
-    """Return the type of a new value, below which its fields have theirs."""
+def _literal_type(value: JsonValue) -> str:
+    """Return the type name of an object literal, such as `Object.spec`."""
     return str(value.get("=", OBJECT)) if isinstance(value, dict) else OBJECT
 
 
-def _atomics(value: Any, shape: Shape, path: str) -> Iterator[str]:  # noqa: ANN401 - any JSON
-    """Return the places of lists and maps that can only be replaced as a whole."""
+def _atomic_paths(value: JsonValue, shape: Shape, path: str) -> Iterator[str]:
+    """Yield the paths of atomic lists, maps and structs, which a policy may not set."""
     if isinstance(value, dict):
-        if shape.is_whole:
+        if shape.is_atomic:
             yield path
-        for name, one in value.items():
+        for name, child in value.items():
             if (field := shape.fields.get(name)) is not None:
-                yield from _atomics(one, field, f"{path}.{name}")
+                yield from _atomic_paths(child, field, f"{path}.{name}")
     elif isinstance(value, list):
         if shape.keys is None:
             yield path
-        for number, one in enumerate(value):
-            yield from _atomics(one, shape.items or ANY, f"{path}[{number}]")
+        for index, child in enumerate(value):
+            yield from _atomic_paths(child, shape.items or SCHEMALESS, f"{path}[{index}]")

@@ -1,139 +1,170 @@
-"""ValidatingAdmissionPolicies: their bindings say for which requests, and what follows."""
+"""Evaluates ValidatingAdmissionPolicies, and applies their bindings' `validationActions`."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
 import structlog
 
-from decube.parts.orchestrator.model.errors import Reason, StatusError, forbidden
-from decube.parts.orchestrator.registry.admission.attributes import request_in
-from decube.parts.orchestrator.registry.admission.expressions import data_of, excluded_by
-from decube.parts.orchestrator.registry.admission.matching import namespace_of
-from decube.parts.orchestrator.registry.admission.policies.bindings import (
-    BoundPolicies,
-    Misconfigured,
-    params_for,
+from decube.parts.orchestrator.model.api import (
+    ValidatingAdmissionPolicy,
+    ValidatingAdmissionPolicyBinding,
 )
-from decube.parts.orchestrator.registry.cel.protocol import Evaluation
+from decube.parts.orchestrator.model.errors import Reason, StatusError, forbidden
+from decube.parts.orchestrator.model.kinds import (
+    VALIDATING_ADMISSION_POLICIES,
+    VALIDATING_ADMISSION_POLICY_BINDINGS,
+)
+from decube.parts.orchestrator.registry.admission.attributes import convert_attributes
+from decube.parts.orchestrator.registry.admission.expressions import (
+    cel_variables,
+    evaluate_match_conditions,
+)
+from decube.parts.orchestrator.registry.admission.matching import namespace_object
+from decube.parts.orchestrator.registry.admission.policies.bindings import (
+    BindingMisconfigured,
+    BoundPolicy,
+    PolicySource,
+    collect_params,
+)
+from decube.parts.orchestrator.registry.cel.protocol import EvaluationRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from decube.parts.orchestrator.model.api import Validation
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
-    from decube.parts.orchestrator.registry.admission.policies.bindings import Policy
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-    from decube.parts.orchestrator.registry.cel.protocol import Result
+    from decube.parts.orchestrator.registry.cel.protocol import CelResult
 
+_Policy: TypeAlias = BoundPolicy[ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding]
 _MESSAGE_BYTES_MAX: Final = 5 * 1024
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class Violation(NamedTuple):
-    """A broken rule, or an error, which has no reason."""
+class _Violation(NamedTuple):
+    """A failed validation or an evaluation error, like a `PolicyDecision` that denies."""
 
     message: str
     reason: Reason = "Invalid"
 
 
-class ValidatingPolicies:
-    """The policies of a cluster."""
+class ValidatingPolicyDispatcher:
+    """The ValidatingAdmissionPolicy admission plugin."""
 
-    def __init__(self, known: Listers, process: CelEvaluator) -> None:
-        self._known = known
-        self._process = process
-        self._policies = BoundPolicies("ValidatingAdmissionPolicy", known)
+    def __init__(self, listers: Listers, cel: CelEvaluator) -> None:
+        self._listers = listers
+        self._cel = cel
+        self._policies = PolicySource(
+            VALIDATING_ADMISSION_POLICIES, VALIDATING_ADMISSION_POLICY_BINDINGS, listers
+        )
 
-    async def check(self, request: AdmissionAttributes) -> None:
-        """Check a request. Raises `StatusError` for the first rule whose binding denies it."""
+    async def validate(self, attributes: AdmissionAttributes) -> None:
+        """Evaluate all matching policies. Raises a `StatusError` for the first denial."""
         denials: list[StatusError] = []
         for policy in await self._policies.all():
-            kind = await policy.match.kind_for(request, self._known)
-            for binding, match in policy.bindings if kind else ():
-                if kind and await match.kind_for(request, self._known):
-                    found = await self._violations(policy, binding, request, kind)
-                    denials += _follow(policy, binding, request, found)
+            kind = await policy.matcher.matched_kind(attributes, self._listers)
+            for binding, matcher in policy.bindings if kind else ():
+                if kind and await matcher.matched_kind(attributes, self._listers):
+                    violations = await self._violations(policy, binding, attributes, kind)
+                    denials += _apply_actions(policy, binding, attributes, violations)
         if denials:
             raise denials[0]
 
     async def _violations(
-        self, policy: Policy, binding: Object, request: AdmissionAttributes, kind: ResourceKind
-    ) -> list[Violation]:
-        """Return what a policy has against a request, with each of its parameters."""
+        self,
+        policy: _Policy,
+        binding: ValidatingAdmissionPolicyBinding,
+        attributes: AdmissionAttributes,
+        kind: ResourceKind,
+    ) -> list[_Violation]:
+        """Evaluate a policy once for each parameter object of a binding."""
         try:
-            params = await params_for(policy.source, binding, request, self._known)
-        except Misconfigured as error:
-            return [Violation(f"failed to configure binding: {error}")] if policy.is_strict else []
-        data = data_of(await request_in(request, kind, self._known.converter), kind)
-        if request.kind.is_namespaced:
-            data["namespaceObject"] = await namespace_of(request, self._known)
-        found = []
-        for one in params:
-            found += await self._evaluate(policy, {**data, "params": one})
-        return found
+            params = await collect_params(policy.source, binding, attributes, self._listers)
+        except BindingMisconfigured as error:
+            return (
+                [_Violation(f"failed to configure binding: {error}")] if policy.fails_closed else []
+            )
+        variables = cel_variables(
+            await convert_attributes(attributes, kind, self._listers.converter), kind
+        )
+        if attributes.kind.is_namespaced:
+            variables["namespaceObject"] = await namespace_object(attributes, self._listers)
+        violations = []
+        for param in params:
+            violations += await self._evaluate(policy, {**variables, "params": param})
+        return violations
 
-    async def _evaluate(self, policy: Policy, data: dict[str, Any]) -> list[Violation]:
-        spec, is_strict = policy.source["spec"], policy.is_strict
+    async def _evaluate(self, policy: _Policy, variables: dict[str, Any]) -> list[_Violation]:
+        spec, fails_closed = policy.source["spec"], policy.fails_closed
         conditions = spec.get("matchConditions") or ()
-        is_excluded, error = await excluded_by(self._process, conditions, data)
+        is_excluded, error = await evaluate_match_conditions(self._cel, conditions, variables)
         if is_excluded or error:
-            return [Violation(error)] if error and is_strict else []
-        rules, notes = spec.get("validations") or (), spec.get("auditAnnotations") or ()
+            return [_Violation(error)] if error and fails_closed else []
+        rules, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or ()
         expressions = (
             *(rule["expression"] for rule in rules),
             *(rule.get("messageExpression") or "''" for rule in rules),
-            *(note["valueExpression"] for note in notes),
+            *(annotation["valueExpression"] for annotation in annotations),
         )
-        results = await self._process.evaluate(Evaluation(expressions, data, policy.variables))
+        results = await self._cel.evaluate(
+            EvaluationRequest(expressions, variables, policy.variables)
+        )
         count = len(rules)
-        found = [
+        violations = [
             _violation(rule, result, message)
             for rule, result, message in zip(
                 rules, results[:count], results[count : 2 * count], strict=True
             )
-            if result.value is not True and (is_strict or not result.error)
+            if result.value is not True and (fails_closed or not result.error)
         ]
-        for note, result in zip(notes, results[2 * count :], strict=True):
-            if result.error and is_strict:
-                found.append(Violation(_failure(note["valueExpression"], result.error)))
+        for annotation, result in zip(annotations, results[2 * count :], strict=True):
+            if result.error and fails_closed:
+                violations.append(
+                    _Violation(_evaluation_error(annotation["valueExpression"], result.error))
+                )
             elif isinstance(result.value, str) and result.value.strip():
-                key = f"{policy.name}/{note['key']}"
+                key = f"{policy.name}/{annotation['key']}"
                 _log.info("a policy annotated a request", annotations={key: result.value.strip()})
-        return found
+        return violations
 
 
-def _violation(rule: Object, result: Result, message: Result) -> Violation:
-    """Return why a rule is broken, in the words of the rule if it has any."""
+def _violation(rule: Validation, result: CelResult, message: CelResult) -> _Violation:
+    """Describe a failed validation by its `messageExpression`, `message` or expression."""
     expression = rule["expression"].strip()
     if result.error:
-        return Violation(_failure(expression, result.error))
-    text = message.value.strip() if isinstance(message.value, str) else ""
-    if "\n" in text or len(text.encode()) > _MESSAGE_BYTES_MAX:
-        text = ""
-    text = text or (rule.get("message") or "").strip() or f"failed expression: {expression}"
-    return Violation(text, rule.get("reason") or "Invalid")
+        return _Violation(_evaluation_error(expression, result.error))
+    detail = message.value.strip() if isinstance(message.value, str) else ""
+    if "\n" in detail or len(detail.encode()) > _MESSAGE_BYTES_MAX:
+        detail = ""
+    detail = detail or (rule.get("message") or "").strip() or f"failed expression: {expression}"
+    return _Violation(detail, cast("Reason", rule.get("reason") or "Invalid"))
 
 
-def _failure(expression: str, error: str) -> str:
+def _evaluation_error(expression: str, error: str) -> str:
     return f"expression '{expression}' resulted in error: {error}"
 
 
-def _follow(
-    policy: Policy, binding: Object, request: AdmissionAttributes, found: list[Violation]
+def _apply_actions(
+    policy: _Policy,
+    binding: ValidatingAdmissionPolicyBinding,
+    attributes: AdmissionAttributes,
+    violations: list[_Violation],
 ) -> Iterator[StatusError]:
-    """Do what a binding wants for violations: warn, log, or return refusals."""
+    """Warn, log or yield a denial for each violation, as `validationActions` says."""
     actions, name = binding["spec"]["validationActions"], binding["metadata"]["name"]
-    for violation in found:
-        about = f"ValidatingAdmissionPolicy '{policy.name}' with binding '{name}'"
+    for violation in violations:
+        source = f"ValidatingAdmissionPolicy '{policy.name}' with binding '{name}'"
         if "Deny" in actions:
-            text = f"{about} denied request: {violation.message}"
-            refused = forbidden(request.kind, request.name, text)
-            details = {**refused.details, "causes": [{"message": text}]}
-            yield StatusError(violation.reason, refused.message, **details)
+            message = f"{source} denied request: {violation.message}"
+            denial = forbidden(attributes.kind, attributes.name, message)
+            details = {**denial.details, "causes": [{"message": message}]}
+            yield StatusError(violation.reason, denial.message, **details)
         if "Warn" in actions:
-            request.client.warnings.append(f"Validation failed for {about}: {violation.message}")
+            attributes.options.warnings.append(
+                f"Validation failed for {source}: {violation.message}"
+            )
         if "Audit" in actions:
-            _log.warning("a request breaks a policy", policy=policy.name, error=violation.message)
+            _log.warning("a request violates a policy", policy=policy.name, error=violation.message)

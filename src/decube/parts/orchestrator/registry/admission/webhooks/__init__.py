@@ -1,1 +1,1 @@
-"""Servers of users that change and check requests."""
+"""Mutating and validating admission webhooks."""

@@ -1,4 +1,4 @@
-"""What webhooks answer: an AdmissionReview with a response."""
+"""Exchanges an AdmissionReview with a webhook, and verifies the response."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ import msgspec
 
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import CODES, Reason, StatusError
-from decube.parts.orchestrator.registry.webhooks.client import (
-    WebhookFailed,
-    post,
-)
+from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed, post_review
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import MutatingWebhook, ValidatingWebhook
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
+_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 
-class Response(msgspec.Struct, rename="camel"):
-    """The decision of a webhook. `patch` is a JSON patch in base64."""
+
+class AdmissionResponse(msgspec.Struct, rename="camel"):
+    """The `response` of an AdmissionReview. `patch` is a base64-encoded JSON patch."""
 
     uid: str = ""
     allowed: bool = False
@@ -34,59 +34,60 @@ class Response(msgspec.Struct, rename="camel"):
     warnings: list[str] | None = None
 
 
-class _Review(msgspec.Struct, rename="camel"):
+class _AdmissionReview(msgspec.Struct, rename="camel"):
     api_version: str = ""
     kind: str = ""
-    response: Response | None = None
+    response: AdmissionResponse | None = None
 
 
-_DECODER: Final = msgspec.json.Decoder(_Review)
+_DECODER: Final = msgspec.json.Decoder(_AdmissionReview)
 
 
-def read_response(text: bytes, uid: str, version: str, *, is_mutating: bool) -> Response:
-    """Return the response of a webhook. Raises `WebhookFailed`."""
+def parse_response(body: bytes, uid: str, version: str, *, is_mutating: bool) -> AdmissionResponse:
+    """Decode and verify a webhook's response body. Raises `WebhookFailed`."""
     try:
-        review = _DECODER.decode(text)
+        review = _DECODER.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise WebhookFailed(f"failed to call webhook: cannot read the response: {error}") from error
-    found = review.response
-    if fault := _fault(review, uid, version, is_mutating=is_mutating):
-        raise WebhookFailed(f"received invalid webhook response: {fault}")
-    return found or Response()
+    response = review.response
+    if problem := _response_error(review, uid, version, is_mutating=is_mutating):
+        raise WebhookFailed(f"received invalid webhook response: {problem}")
+    return response or AdmissionResponse()
 
 
-def _fault(review: _Review, uid: str, version: str, *, is_mutating: bool) -> str:
-    found = review.response
-    if found is None:
+def _response_error(review: _AdmissionReview, uid: str, version: str, *, is_mutating: bool) -> str:
+    """Return why a response is invalid, or "", like `VerifyAdmissionResponse`."""
+    response = review.response
+    if response is None:
         return "webhook response was absent"
-    if version != "v1":  # the older version has no further rules
+    if version != "v1":  # v1beta1 has no further requirements
         return ""
-    if found.uid != uid:
-        return f'expected response.uid="{uid}", got "{found.uid}"'
+    if response.uid != uid:
+        return f'expected response.uid="{uid}", got "{response.uid}"'
     if (review.api_version, review.kind) != ("admission.k8s.io/v1", "AdmissionReview"):
         group, _, given = review.api_version.rpartition("/")
         return (
             "expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got "
             f"{group}/{given}, Kind={review.kind}"
         )
-    return _patch_fault(found, is_mutating=is_mutating)
+    return _patch_error(response, is_mutating=is_mutating)
 
 
-def _patch_fault(found: Response, *, is_mutating: bool) -> str:
-    has_type = found.patch_type is not None
-    for title, has_one, has_other, other in (
-        ("patch", bool(found.patch), has_type, "patchType"),
-        ("patchType", has_type, bool(found.patch), "patch"),
+def _patch_error(response: AdmissionResponse, *, is_mutating: bool) -> str:
+    has_type = response.patch_type is not None
+    for field, is_set, is_other_set, other_field in (
+        ("patch", bool(response.patch), has_type, "patchType"),
+        ("patchType", has_type, bool(response.patch), "patch"),
     ):
-        if has_one and not is_mutating:
-            return f"validating webhook may not return response.{title}"
-        if has_one and not has_other:
-            return f"webhook returned response.{title} but not response.{other}"
-    return 'webhook returned invalid response.patchType of ""' if found.patch_type == "" else ""
+        if is_set and not is_mutating:
+            return f"validating webhook may not return response.{field}"
+        if is_set and not is_other_set:
+            return f"webhook returned response.{field} but not response.{other_field}"
+    return 'webhook returned invalid response.patchType of ""' if response.patch_type == "" else ""
 
 
-def read_patch(response: Response) -> list[Object]:
-    """Return the operations of a response. Raises `WebhookFailed`."""
+def parse_patch(response: AdmissionResponse) -> list[Object]:
+    """Decode the JSON patch operations of a response. Raises `WebhookFailed`."""
     if not response.patch:
         return []
     if response.patch_type not in (None, "JSONPatch"):
@@ -94,64 +95,72 @@ def read_patch(response: Response) -> list[Object]:
     try:
         operations = msgspec.json.decode(base64.b64decode(response.patch))
     except (msgspec.DecodeError, UnicodeDecodeError, binascii.Error) as error:
-        text = f"received undecodable patch in webhook response: {error}"
-        raise WebhookFailed(text) from error
+        message = f"received undecodable patch in webhook response: {error}"
+        raise WebhookFailed(message) from error
     return operations or []
 
 
 class WebhookDenial(StatusError):
-    """A request that a webhook denied, with the status that it returned."""
+    """A webhook denied the request. The client gets the webhook's own code and reason."""
 
     def __init__(self, name: str, status: Object) -> None:
-        given, code = status.get("reason") or "", status.get("code") or 0
-        text = f'admission webhook "{name}" denied the request'
-        explanation = status.get("message") or given
-        text += f": {explanation}" if explanation else " without explanation"
+        webhook_reason, code = status.get("reason") or "", status.get("code") or 0
+        message = f'admission webhook "{name}" denied the request'
+        explanation = status.get("message") or webhook_reason
+        message += f": {explanation}" if explanation else " without explanation"
         self._code = max(code, CODES["BadRequest"])
-        self._given = given
-        # Callers in this server know only these reasons.
-        reason: Reason = next((one for one in CODES if one == given), "Forbidden")
-        super().__init__(reason, text, **(status.get("details") or {}))
+        self._webhook_reason = webhook_reason
+        # Code in this server only handles the standard reasons.
+        reason: Reason = next((listed for listed in CODES if listed == webhook_reason), "Forbidden")
+        super().__init__(reason, message, **(status.get("details") or {}))
 
     @property
     def code(self) -> int:
-        """The HTTP status."""
+        """The HTTP status code."""
         return self._code
 
     def status(self) -> Object:
-        """Return the `Status` object."""
-        found = {**super().status(), "reason": self._given}
-        return found if self._given else {name: found[name] for name in found if name != "reason"}
+        """Return the `Status` object, with the webhook's `reason` or none."""
+        status = {**super().status(), "reason": self._webhook_reason}
+        return (
+            status
+            if self._webhook_reason
+            else {name: status[name] for name in status if name != "reason"}
+        )
 
 
-# MERGED Calls webhooks, each time over a new connection to the current address.
-# MERGED
-# MERGED The connection to a pod leads through the agent of its node, so the server needs no route to pods.
-# MERGED If that agent is not connected to this server, the server connects to the address itself.
+class AdmissionReviewClient:
+    """Sends AdmissionReviews to webhooks."""
 
-_VERSIONS: Final = ("v1", "v1beta1")
-
-
-class Caller:
-    """Sends requests to webhooks."""
-
-    def __init__(self, known: Listers) -> None:
-        self._known = known
+    def __init__(self, listers: Listers) -> None:
+        self._listers = listers
         self._ids = RandomIds()
 
     async def call(
-        self, hook: Object, request: AdmissionAttributes, kind: ResourceKind, *, is_mutating: bool
-    ) -> Response:
-        """Return what a webhook decides about a request. Raises `WebhookFailed`."""
-        version = next((one for one in hook["admissionReviewVersions"] if one in _VERSIONS), "")
+        self,
+        webhook: MutatingWebhook | ValidatingWebhook,
+        attributes: AdmissionAttributes,
+        kind: ResourceKind,
+        *,
+        is_mutating: bool,
+    ) -> AdmissionResponse:
+        """Send a request to a webhook in the version `kind`. Raises `WebhookFailed`."""
+        version = next(
+            (
+                offered
+                for offered in webhook["admissionReviewVersions"]
+                if offered in _REVIEW_VERSIONS
+            ),
+            "",
+        )
         if not version:
-            text = "webhook does not accept known AdmissionReview versions (v1, v1beta1)"
-            raise WebhookFailed(f"could not create admission objects: {text}")
-        uid, timeout_s = self._ids.uid(), hook.get("timeoutSeconds") or 10
+            message = "webhook does not accept known AdmissionReview versions (v1, v1beta1)"
+            raise WebhookFailed(f"could not create admission objects: {message}")
+        uid, timeout_s = self._ids.uid(), webhook.get("timeoutSeconds") or 10
         review = {
             "kind": "AdmissionReview",
             "apiVersion": f"admission.k8s.io/{version}",
-            "request": request.content(uid, kind),
+            "request": attributes.to_request(uid, kind),
         }
-        answer = await post(hook["clientConfig"], review, timeout_s, self._known)
-        return read_response(answer, uid, version, is_mutating=is_mutating)
+        body = await post_review(webhook["clientConfig"], review, timeout_s, self._listers)
+        return parse_response(body, uid, version, is_mutating=is_mutating)

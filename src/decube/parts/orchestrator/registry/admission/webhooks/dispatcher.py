@@ -1,15 +1,13 @@
-"""Asks webhooks about requests.
+"""The MutatingAdmissionWebhook and ValidatingAdmissionWebhook admission plugins.
 
-Those that change objects are asked one after the other, then all that check them at once.
-
-A webhook that changed an object can make an earlier one necessary again. So the changes have a
-second round, with those that want it.
+Mutating webhooks are called in order, and those with `reinvocationPolicy: IfNeeded` once more if a
+later one changed the object. Validating webhooks are called concurrently.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import structlog
 
@@ -24,201 +22,226 @@ from decube.parts.orchestrator.model.kinds import (
     MUTATING_WEBHOOK_CONFIGURATIONS,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
-from decube.parts.orchestrator.registry.admission.attributes import object_in, request_in
-from decube.parts.orchestrator.registry.admission.expressions import data_of, excluded_by
-from decube.parts.orchestrator.registry.admission.matching import Match
+from decube.parts.orchestrator.registry.admission.attributes import (
+    Defaulter,
+    convert_attributes,
+    convert_object,
+)
+from decube.parts.orchestrator.registry.admission.expressions import (
+    cel_variables,
+    evaluate_match_conditions,
+)
+from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
-    Caller,
+    AdmissionReviewClient,
     WebhookDenial,
-    read_patch,
+    parse_patch,
 )
 from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
 from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import (
+        MutatingWebhook,
+        MutatingWebhookConfiguration,
+        ValidatingWebhook,
+        ValidatingWebhookConfiguration,
+    )
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
-    from decube.parts.orchestrator.registry.admission.reinvocation import Again
-    from decube.parts.orchestrator.registry.admission.webhooks.admission_review import Response
+    from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
+    from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
+        AdmissionResponse,
+    )
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
-    Complete = Callable[[AdmissionAttributes, Object], Object]
 
-_HARMLESS: Final = ("None", "NoneOnDryRun")
+_DRY_RUN_SAFE: Final = ("None", "NoneOnDryRun")
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class Webhooks:
-    """The webhooks of a cluster. `complete` reads an object that one has changed."""
+class WebhookDispatcher:
+    """Calls the admission webhooks that match a request."""
 
-    def __init__(self, known: Listers, process: CelEvaluator, complete: Complete) -> None:
-        self._known = known
-        self._process = process
-        self._complete = complete
-        self._caller = Caller(known)
-        self._mutating = Hooks(MUTATING_WEBHOOK_CONFIGURATIONS, known)
-        self._validating = Hooks(VALIDATING_WEBHOOK_CONFIGURATIONS, known)
+    def __init__(self, listers: Listers, cel: CelEvaluator, defaulter: Defaulter) -> None:
+        self._listers = listers
+        self._cel = cel
+        self._defaulter = defaulter
+        self._client = AdmissionReviewClient(listers)
+        self._mutating = _WebhookSource(MUTATING_WEBHOOK_CONFIGURATIONS, listers)
+        self._validating = _WebhookSource(VALIDATING_WEBHOOK_CONFIGURATIONS, listers)
 
-    async def change(self, request: AdmissionAttributes, again: Again, *, is_first: bool) -> bool:
-        """Let webhooks change the object. Return whether one did. Raises `StatusError`."""
-        if not is_first:
-            again.return_to(request.item)
+    async def mutate(
+        self,
+        attributes: AdmissionAttributes,
+        reinvocation: ReinvocationContext,
+        *,
+        is_first_pass: bool,
+    ) -> bool:
+        """Call the mutating webhooks. Return whether the object changed. Raises `StatusError`."""
+        if not is_first_pass:
+            reinvocation.begin_second_pass(attributes.new)
         is_changed = False
-        for hook in await self._mutating.all():
-            if not is_first and hook.place not in again.wanted:
+        for webhook in await self._mutating.all():
+            if not is_first_pass and webhook.key not in reinvocation.to_reinvoke:
                 continue
-            kind, seen = await self._seen_by(hook, request)
+            kind, converted = await self._match(webhook, attributes)
             if kind is None:
                 continue
-            response = await self._ask(hook, seen, kind, is_mutating=True)
-            if response is not None and await self._patch(hook, request, seen, response):
+            response = await self._call(webhook, converted, kind, is_mutating=True)
+            if response is not None and await self._apply_patch(
+                webhook, attributes, converted, response
+            ):
                 is_changed = True
-                again.want_called()
-            if hook.source.get("reinvocationPolicy") == "IfNeeded":
-                again.called.add(hook.place)
-        again.leave(request.item)
+                reinvocation.mark_mutated()
+            if cast("MutatingWebhook", webhook.source).get("reinvocationPolicy") == "IfNeeded":
+                reinvocation.invoked.add(webhook.key)
+        reinvocation.end_pass(attributes.new)
         return is_changed
 
-    async def check(self, request: AdmissionAttributes) -> None:
-        """Let webhooks check a request. Raises `StatusError`."""
-        found = [
-            (hook, *await self._seen_by(hook, request)) for hook in await self._validating.all()
+    async def validate(self, attributes: AdmissionAttributes) -> None:
+        """Call the validating webhooks. Raises the first denial as a `StatusError`."""
+        matches = [
+            (webhook, *await self._match(webhook, attributes))
+            for webhook in await self._validating.all()
         ]
         calls = [
-            self._ask(hook, seen, kind, is_mutating=False) for hook, kind, seen in found if kind
+            self._call(webhook, converted, kind, is_mutating=False)
+            for webhook, kind, converted in matches
+            if kind
         ]
-        for answer in await asyncio.gather(*calls, return_exceptions=True):
-            if isinstance(answer, BaseException):
-                raise answer
+        for outcome in await asyncio.gather(*calls, return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
 
-    async def _seen_by(
-        self, hook: Hook, request: AdmissionAttributes
+    async def _match(
+        self, webhook: _Webhook, attributes: AdmissionAttributes
     ) -> tuple[ResourceKind | None, AdmissionAttributes]:
-        """Return the version in which a webhook gets a request, None if it does not get it.
-
-        The request has its objects in that version.
-        """
-        kind = await hook.match.kind_for(request, self._known)
+        """Return the version that a webhook matches, or None, and the request converted to it."""
+        kind = await webhook.matcher.matched_kind(attributes, self._listers)
         if kind is None:
-            return None, request
-        seen = await request_in(request, kind, self._known.converter)
-        conditions = hook.source.get("matchConditions")
+            return None, attributes
+        converted = await convert_attributes(attributes, kind, self._listers.converter)
+        conditions = webhook.source.get("matchConditions")
         if not conditions:
-            return kind, seen
-        is_excluded, error = await excluded_by(self._process, conditions, data_of(seen, kind))
-        if error and not hook.is_optional:
-            raise forbidden(request.kind, request.name, error)
-        return None if error or is_excluded else kind, seen
+            return kind, converted
+        is_excluded, error = await evaluate_match_conditions(
+            self._cel, conditions, cel_variables(converted, kind)
+        )
+        if error and not webhook.fails_open:
+            raise forbidden(attributes.kind, attributes.name, error)
+        return None if error or is_excluded else kind, converted
 
-    async def _ask(
-        self, hook: Hook, request: AdmissionAttributes, kind: ResourceKind, *, is_mutating: bool
-    ) -> Response | None:
-        """Return the answer of a webhook, None if it failed and may. Raises `StatusError`."""
-        if request.client.is_dry_run and hook.source.get("sideEffects") not in _HARMLESS:
-            raise bad_request(f'admission webhook "{hook.name}" does not support dry run')
+    async def _call(
+        self,
+        webhook: _Webhook,
+        attributes: AdmissionAttributes,
+        kind: ResourceKind,
+        *,
+        is_mutating: bool,
+    ) -> AdmissionResponse | None:
+        """Call a webhook. Return None if it fails open. Raises `StatusError`, also for a denial."""
+        if attributes.options.is_dry_run and webhook.source.get("sideEffects") not in _DRY_RUN_SAFE:
+            raise bad_request(f'admission webhook "{webhook.name}" does not support dry run')
         try:
-            response = await self._caller.call(hook.source, request, kind, is_mutating=is_mutating)
-            read_patch(response)
+            response = await self._client.call(
+                webhook.source, attributes, kind, is_mutating=is_mutating
+            )
+            parse_patch(response)
         except WebhookFailed as error:
-            if not hook.is_optional:
-                raise internal_error(f'failed calling webhook "{hook.name}": {error}') from error
-            _log.warning("a webhook failed", webhook=hook.name, error=str(error))
+            if not webhook.fails_open:
+                raise internal_error(f'failed calling webhook "{webhook.name}": {error}') from error
+            _log.warning("a webhook failed", webhook=webhook.name, error=str(error))
             return None
-        request.client.warnings += response.warnings or ()
+        attributes.options.warnings += response.warnings or ()
         if response.audit_annotations:
             _log.info(
                 "a webhook annotated a request",
-                webhook=hook.name,
-                object=f"{request.kind.resource}/{request.name}",
+                webhook=webhook.name,
+                object=f"{attributes.kind.resource}/{attributes.name}",
                 annotations=response.audit_annotations,
             )
         if not response.allowed:
-            raise WebhookDenial(hook.name, response.status or {})
+            raise WebhookDenial(webhook.name, response.status or {})
         return response
 
-    async def _patch(
+    async def _apply_patch(
         self,
-        hook: Hook,
-        request: AdmissionAttributes,
-        seen: AdmissionAttributes,
-        response: Response,
+        webhook: _Webhook,
+        attributes: AdmissionAttributes,
+        converted: AdmissionAttributes,
+        response: AdmissionResponse,
     ) -> bool:
-        """Apply a patch to the object that a webhook has seen. Return whether that changes it.
-
-        Raises `StatusError`.
-        """
-        operations = read_patch(response)
+        """Apply a webhook's patch. Return whether the object changed. Raises `StatusError`."""
+        operations = parse_patch(response)
         if not operations:
             return False
-        if seen.item is None:
-            text = "attempted to modify the object, which is not supported for this operation"
-            raise internal_error(f'admission webhook "{hook.name}" {text}')
+        if converted.new is None:
+            message = "attempted to modify the object, which is not supported for this operation"
+            raise internal_error(f'admission webhook "{webhook.name}" {message}')
         try:
-            weight = await weight_of(request.kind, seen.item) + len(operations)
-            patched = await offload(weight, apply_json_patch, seen.item, operations)
-            patched = await object_in(patched, request.kind, self._known.converter)
-            item = await offload(weight, self._complete, request, patched)
+            weight = await weight_of(attributes.kind, converted.new) + len(operations)
+            patched = await offload(weight, apply_json_patch, converted.new, operations)
+            patched = await convert_object(patched, attributes.kind, self._listers.converter)
+            mutated = await offload(weight, self._defaulter, attributes, patched)
         except StatusError as error:
             raise internal_error(error.message) from error
-        is_changed = item != request.item
-        request.item = item
+        is_changed = mutated != attributes.new
+        attributes.new = mutated
         return is_changed
 
 
-# MERGED The webhooks of all configurations, prepared for matching.
+class _Webhook(NamedTuple):
+    """A webhook with its matcher. `key` is the name of its configuration and its index there."""
 
-_VERSION: Final = "admissionregistration.k8s.io/v1"
-
-
-class Hook(NamedTuple):
-    """One webhook. `place` identifies it: its configuration and its number there."""
-
-    place: tuple[str, int]
-    source: Object
-    match: Match
+    key: tuple[str, int]
+    source: MutatingWebhook | ValidatingWebhook
+    matcher: RequestMatcher
 
     @property
     def name(self) -> str:
-        """Its name, as in messages."""
-        return str(self.source["name"])
+        """The name of the webhook."""
+        return self.source["name"]
 
     @property
-    def is_optional(self) -> bool:
-        """Whether a request continues if the webhook fails."""
+    def fails_open(self) -> bool:
+        """Whether a failed call is ignored: `failurePolicy: Ignore`."""
         return self.source.get("failurePolicy") == "Ignore"
 
 
-class Hooks:
-    """The webhooks of the configurations of one kind, in the order in which they are called."""
+class _WebhookSource:
+    """Lists the mutating or the validating webhooks, in the order in which they are called."""
 
-    def __init__(self, kind: ResourceKind, known: Listers) -> None:
+    def __init__(
+        self,
+        kind: ResourceKind[MutatingWebhookConfiguration | ValidatingWebhookConfiguration],
+        listers: Listers,
+    ) -> None:
         self._kind = kind
-        self._known = known
-        self._seen: list[Object] = []
-        self._hooks: tuple[Hook, ...] = ()
+        self._listers = listers
+        self._configurations: list[
+            MutatingWebhookConfiguration | ValidatingWebhookConfiguration
+        ] = []
+        self._webhooks: tuple[_Webhook, ...] = ()
 
-    async def all(self) -> tuple[Hook, ...]:
-        """Return all webhooks. They are prepared again only after a change."""
-        found = await self._known.all(self._kind)
-        if found is not self._seen:
-            self._hooks = tuple(
-                Hook(
-                    (configuration["metadata"]["name"], number),
+    async def all(self) -> tuple[_Webhook, ...]:
+        """Return all webhooks. They are rebuilt only after a configuration changes."""
+        configurations = await self._listers.all(self._kind)
+        if configurations is not self._configurations:
+            self._webhooks = tuple(
+                _Webhook(
+                    (configuration["metadata"]["name"], index),
                     source,
-                    Match(source.get("rules") or (), source),
+                    RequestMatcher(source.get("rules") or (), source),
                 )
-                for configuration in found
-                for number, source in enumerate(configuration.get("webhooks") or ())
+                for configuration in configurations
+                for index, source in enumerate(configuration.get("webhooks") or ())
             )
-            self._seen = found
-        return self._hooks
+            self._configurations = configurations
+        return self._webhooks

@@ -1,4 +1,8 @@
-"""Finds the rules in CEL of a schema, and the values that they are about."""
+"""Compiles and evaluates the CEL rules in `x-kubernetes-validations`.
+
+The server walks the object and its schema, converts each value that has rules to CEL's types, and
+sends them all to the worker in one request.
+"""
 
 from __future__ import annotations
 
@@ -15,285 +19,309 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrors
 from decube.parts.orchestrator.registry.cel.protocol import (
     DURATION,
-    MOMENT,
-    Request,
-    Rule,
-    Subject,
-    time_of,
+    TIMESTAMP,
+    CelRule,
+    RuleRequest,
+    RuleTarget,
+    encode_time,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-    from decube.parts.orchestrator.registry.custom.schema.structural import Schema
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
-_RULES: Final = "x-kubernetes-validations"
-_TEXT: Final = re.compile(r"""r?("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')""")
-_OLD: Final = re.compile(r"\boldSelf\b")
-_NEW: Final = object()
+
+_STRING_LITERAL: Final = re.compile(r"""r?("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')""")
+_OLD_SELF: Final = re.compile(r"\boldSelf\b")
+_NO_OLD_VALUE: Final = object()
 _EVALUATIONS_MAX: Final = 100_000
 _ERROR_METHODS: Final = {"FieldValueRequired": "required", "FieldValueForbidden": "forbidden"}
-
-
-class _Place(NamedTuple):
-    """A value that has rules."""
-
-    path: str
-    schema: Schema
-    value: Any
-    old: Any
-    rules: list[Object]
-
-
-async def check_rules(
-    process: CelEvaluator, item: Object, before: Object | None, schema: Schema, causes: FieldErrors
-) -> None:
-    """Add the causes why an object breaks rules. Raises `StatusError`."""
-    if not schema.has_rules:
-        return
-    weight = LARGE + weigh(msgspec.json.encode(item))
-    places, subjects = await offload(weight, _subjects, item, before, schema)
-    if not places:
-        return
-    for fault in await process.ask(Request(subjects)):
-        place = places[fault.place[0]]
-        _report(place, place.rules[fault.place[1]], fault.message, fault.error, causes)
-
-
-def _subjects(
-    item: Object, before: Object | None, schema: Schema
-) -> tuple[list[_Place], tuple[Subject, ...]]:
-    """Return the values that have rules, and the same for the process. Raises `StatusError`."""
-    old = _NEW if before is None else _visible(before)
-    places, evaluations = [], 0
-    for place in _places(_visible(item), old, schema, ""):
-        places.append(place)
-        evaluations += len(place.rules)
-        if evaluations > _EVALUATIONS_MAX:
-            text = f"the object needs more than {_EVALUATIONS_MAX} evaluations of rules: split it"
-            raise StatusError("RequestEntityTooLarge", text)
-    return places, tuple(
-        Subject(
-            tuple(_rule(rule) for rule in place.rules),
-            cel_value(place.value, place.schema),
-            () if place.old is _NEW else (cel_value(place.old, place.schema),),
-        )
-        for place in places
-    )
-
-
-def _visible(item: Object) -> Object:
-    """Return an object with the only metadata that rules can see: its name."""
-    metadata = item["metadata"]
-    shown = {name: metadata[name] for name in ("name", "generateName") if name in metadata}
-    return {**item, "metadata": shown}
-
-
-def uses_old(expression: str) -> bool:
-    """Return whether a rule compares a value with the old one."""
-    return bool(_OLD.search(_TEXT.sub('""', expression)))
-
-
-def _rule(rule: Object) -> Rule:
-    return Rule(expression_of(rule), rule.get("messageExpression", ""))
-
-
-def expression_of(rule: Object) -> str:
-    """Return the expression, in which an optional old value is one of CEL's optional values."""
-    text: str = rule["rule"]
-    if not rule.get("optionalOldSelf"):
-        return text
-    wanted, place, found = "(hasOldSelf ? optional.of(oldSelf) : optional.none())", 0, []
-    for literal in _TEXT.finditer(text):
-        found += [_OLD.sub(wanted, text[place : literal.start()]), literal[0]]
-        place = literal.end()
-    return "".join([*found, _OLD.sub(wanted, text[place:])])
-
-
-def _places(value: Any, old: Any, schema: Schema, path: str) -> Iterator[_Place]:  # noqa: ANN401
-    """Return the values whose rules have to be checked. Unchanged values keep what they have."""
-    if value is None or not schema.has_rules or (old is not _NEW and old == value):
-        return
-    path = abridged(path)
-    rules = [
-        rule
-        for rule in schema.source.get(_RULES, ())
-        if old is not _NEW or rule.get("optionalOldSelf") or not uses_old(rule["rule"])
-    ]
-    if rules:
-        yield _Place(path, schema, value, old, rules)
-    if isinstance(value, dict):
-        before = old if isinstance(old, dict) else {}
-        for name, item in value.items():
-            inner = schema.of_field(name)
-            if inner is not None:
-                place = f"{path}.{name}" if name in schema.fields else f"{path}[{name}]"
-                yield from _places(item, before.get(name, _NEW), inner, place.removeprefix("."))
-    elif isinstance(value, list) and schema.items is not None:
-        keys = schema.source.get("x-kubernetes-list-map-keys", ())
-        known = {_key(one, keys): one for one in old} if keys and isinstance(old, list) else {}
-        for number, item in enumerate(value):
-            same = known.get(_key(item, keys), _NEW)
-            yield from _places(item, same, schema.items, f"{path}[{number}]")
-
-
-def _key(item: Any, keys: list[str]) -> tuple[str, ...]:  # noqa: ANN401 - any JSON
-    return tuple(str(item.get(name)) for name in keys) if isinstance(item, dict) else ()
-
-
-def _report(place: _Place, rule: Object, message: str, error: str, causes: FieldErrors) -> None:
-    is_large = isinstance(place.value, (dict, list))
-    field, value = place.path or "<nil>", OMITTED if is_large else place.value
-    title = (rule.get("message") or rule["rule"]).strip()
-    if error:
-        causes.invalid(
-            field, place.schema.source.get("type", ""), f"{error} evaluating rule: {title}"
-        )
-        return
-    text = message or rule.get("message", "").strip() or f"failed rule: {title}"
-    if rule.get("fieldPath"):
-        field = f"{place.path}{rule['fieldPath']}".removeprefix(".")
-    reason = rule.get("reason", "FieldValueInvalid")
-    if reason in _ERROR_METHODS:
-        getattr(causes, _ERROR_METHODS[reason])(field, text)
-    elif reason == "FieldValueDuplicate":
-        causes.duplicate(field, value if value is not OMITTED else "")
-    else:
-        causes.invalid(field, value, text)
-
-
-# MERGED Values as rules in CEL see them.
-
-_WORDS: Final = frozenset(
+_RESERVED_WORDS: Final = frozenset(
     {
         "true", "false", "null", "in", "as", "break", "const", "continue", "else", "for",
         "function", "if", "import", "let", "loop", "package", "namespace", "return", "var",
         "void", "while",
     }
 )  # fmt: skip
-_START: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
-_MARKS: Final = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
-_PART: Final = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
+_ESCAPES: Final = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
+_DURATION_PART: Final = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
 _UNITS_S: Final = {
     "ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600
 }  # fmt: skip
+VALIDATIONS: Final = "x-kubernetes-validations"
+_REASONS: Final = (
+    "FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"
+)  # fmt: skip
+_RULE_LENGTH_MAX: Final = 16 * 1024
+_FIELD_PATH: Final = re.compile(r"(?:\.[A-Za-z_][\w-]*|\['[^']+'\])+")
 
 
-def cel_value(value: Any, schema: Schema | None) -> Any:  # noqa: ANN401 - any JSON
-    """Return a value with the types of CEL, and with names that can be identifiers."""
+class _RuledValue(NamedTuple):
+    """A value whose schema has rules, with its field path and its `oldSelf`."""
+
+    path: str
+    schema: StructuralSchema
+    value: Any
+    old: Any
+    rules: list[Object]
+
+
+async def validate_rules(
+    cel: CelEvaluator,
+    item: Object,
+    old: Object | None,
+    schema: StructuralSchema,
+    errors: FieldErrors,
+) -> None:
+    """Add a field error for each rule that an object violates. Raises `StatusError`."""
+    if not schema.has_rules:
+        return
+    weight = LARGE + weigh(msgspec.json.encode(item))
+    values, targets = await offload(weight, _collect_targets, item, old, schema)
+    if not values:
+        return
+    for failure in await cel.validate(RuleRequest(targets)):
+        value = values[failure.position[0]]
+        _add_error(value, value.rules[failure.position[1]], failure.message, failure.error, errors)
+
+
+def _collect_targets(
+    item: Object, old: Object | None, schema: StructuralSchema
+) -> tuple[list[_RuledValue], tuple[RuleTarget, ...]]:
+    """Return the values that have rules, and their form for the worker. Raises `StatusError`."""
+    old_value = _NO_OLD_VALUE if old is None else _with_visible_metadata(old)
+    values, evaluations = [], 0
+    for value in _ruled_values(_with_visible_metadata(item), old_value, schema, ""):
+        values.append(value)
+        evaluations += len(value.rules)
+        if evaluations > _EVALUATIONS_MAX:
+            message = (
+                f"the object needs more than {_EVALUATIONS_MAX} evaluations of rules: split it"
+            )
+            raise StatusError("RequestEntityTooLarge", message)
+    return values, tuple(
+        RuleTarget(
+            tuple(_cel_rule(rule) for rule in value.rules),
+            _cel_value(value.value, value.schema),
+            () if value.old is _NO_OLD_VALUE else (_cel_value(value.old, value.schema),),
+        )
+        for value in values
+    )
+
+
+def _with_visible_metadata(item: Object) -> Object:
+    """Return an object whose metadata has only `name` and `generateName`, as rules see it."""
+    metadata = item["metadata"]
+    visible = {name: metadata[name] for name in ("name", "generateName") if name in metadata}
+    return {**item, "metadata": visible}
+
+
+def _is_transition_rule(expression: str) -> bool:
+    """Return whether an expression refers to `oldSelf` outside string literals."""
+    return bool(_OLD_SELF.search(_STRING_LITERAL.sub('""', expression)))
+
+
+def _cel_rule(rule: Object) -> CelRule:
+    return CelRule(_expression_of(rule), rule.get("messageExpression", ""))
+
+
+def _expression_of(rule: Object) -> str:
+    """Return a rule's expression. With `optionalOldSelf`, `oldSelf` becomes a CEL optional."""
+    expression: str = rule["rule"]
+    if not rule.get("optionalOldSelf"):
+        return expression
+    optional_old, position, pieces = "(hasOldSelf ? optional.of(oldSelf) : optional.none())", 0, []
+    for literal in _STRING_LITERAL.finditer(expression):
+        pieces += [_OLD_SELF.sub(optional_old, expression[position : literal.start()]), literal[0]]
+        position = literal.end()
+    return "".join([*pieces, _OLD_SELF.sub(optional_old, expression[position:])])
+
+
+def _ruled_values(
+    value: JsonValue, old: JsonValue, schema: StructuralSchema, path: str
+) -> Iterator[_RuledValue]:
+    """Yield the values whose rules must run. Unchanged values are skipped, which ratchets."""
+    if value is None or not schema.has_rules or (old is not _NO_OLD_VALUE and old == value):
+        return
+    path = abridged(path)
+    rules = [
+        rule
+        for rule in schema.source.get(VALIDATIONS, ())
+        if old is not _NO_OLD_VALUE
+        or rule.get("optionalOldSelf")
+        or not _is_transition_rule(rule["rule"])
+    ]
+    if rules:
+        yield _RuledValue(path, schema, value, old, rules)
+    if isinstance(value, dict):
+        old_fields = old if isinstance(old, dict) else {}
+        for name, item in value.items():
+            child = schema.of_field(name)
+            if child is not None:
+                child_path = f"{path}.{name}" if name in schema.fields else f"{path}[{name}]"
+                yield from _ruled_values(
+                    item, old_fields.get(name, _NO_OLD_VALUE), child, child_path.removeprefix(".")
+                )
+    elif isinstance(value, list) and schema.items is not None:
+        keys = schema.source.get("x-kubernetes-list-map-keys", ())
+        old_by_key = (
+            {_list_map_key(old_item, keys): old_item for old_item in old}
+            if keys and isinstance(old, list)
+            else {}
+        )
+        for index, item in enumerate(value):
+            correlated = old_by_key.get(_list_map_key(item, keys), _NO_OLD_VALUE)
+            yield from _ruled_values(item, correlated, schema.items, f"{path}[{index}]")
+
+
+def _list_map_key(item: JsonValue, keys: list[str]) -> tuple[str, ...]:
+    return tuple(str(item.get(name)) for name in keys) if isinstance(item, dict) else ()
+
+
+def _add_error(
+    ruled: _RuledValue, rule: Object, message: str, error: str, errors: FieldErrors
+) -> None:
+    is_composite = isinstance(ruled.value, (dict, list))
+    field, value = ruled.path or "<nil>", OMITTED if is_composite else ruled.value
+    rule_name = (rule.get("message") or rule["rule"]).strip()
+    if error:
+        errors.invalid(
+            field, ruled.schema.source.get("type", ""), f"{error} evaluating rule: {rule_name}"
+        )
+        return
+    detail = message or rule.get("message", "").strip() or f"failed rule: {rule_name}"
+    if rule.get("fieldPath"):
+        field = f"{ruled.path}{rule['fieldPath']}".removeprefix(".")
+    reason = rule.get("reason", "FieldValueInvalid")
+    if reason in _ERROR_METHODS:
+        getattr(errors, _ERROR_METHODS[reason])(field, detail)
+    elif reason == "FieldValueDuplicate":
+        errors.duplicate(field, value if value is not OMITTED else "")
+    else:
+        errors.invalid(field, value, detail)
+
+
+def _cel_value(value: JsonValue, schema: StructuralSchema | None) -> JsonValue:
+    """Convert a JSON value to CEL's types, and escape its field names."""
     if schema is None:
         return value
     if isinstance(value, dict):
         return {
-            escaped(name) if name in schema.fields else name: cel_value(one, schema.of_field(name))
-            for name, one in value.items()
+            _escape_name(name) if name in schema.fields else name: _cel_value(
+                child, schema.of_field(name)
+            )
+            for name, child in value.items()
         }
     if isinstance(value, list):
-        return [cel_value(one, schema.items) for one in value]
+        return [_cel_value(child, schema.items) for child in value]
     if isinstance(value, str):
-        return _read_text(value, schema.source.get("format"))
+        return _convert_string(value, schema.source.get("format"))
     is_number = schema.source.get("type") == "number" and type(value) is int
     return float(value) if is_number else value
 
 
-def escaped(name: str) -> str:
-    """Return the name of a field as rules write it."""
-    if name in _WORDS:
+def _escape_name(name: str) -> str:
+    """Escape a field name to a CEL identifier, such as `a-b` to `a__dash__b`."""
+    if name in _RESERVED_WORDS:
         return f"__{name}__"
-    return re.sub(r"__|[.\-/]", lambda found: _MARKS[found[0]], name)
+    return re.sub(r"__|[.\-/]", lambda match: _ESCAPES[match[0]], name)
 
 
-def _read_text(text: str, form: str | None) -> Any:  # noqa: ANN401 - by the format
-    """Return a text that is a moment, a duration or bytes as such."""
+def _convert_string(text: str, format_name: str | None) -> Any:  # noqa: ANN401 - by the format
+    """Convert a string to a timestamp, a duration or bytes, as its `format` says."""
     try:
-        if form in ("date-time", "datetime", "date"):
-            moment = datetime.fromisoformat(text if "T" in text else f"{text}T00:00:00+00:00")
-            return time_of(MOMENT, (moment - _START) // _MICROSECOND * 1000)
-        if form == "byte":
+        if format_name in ("date-time", "datetime", "date"):
+            timestamp = datetime.fromisoformat(text if "T" in text else f"{text}T00:00:00+00:00")
+            return encode_time(TIMESTAMP, (timestamp - _EPOCH) // _MICROSECOND * 1000)
+        if format_name == "byte":
             return base64.b64decode(text)
     except ValueError:
         return text
-    if form == "duration":
-        found = sum(float(number) * _UNITS_S[unit] for number, unit in _PART.findall(text))
-        return time_of(DURATION, round((-found if text.startswith("-") else found) * 1e9))
+    if format_name == "duration":
+        seconds = sum(
+            float(number) * _UNITS_S[unit] for number, unit in _DURATION_PART.findall(text)
+        )
+        return encode_time(DURATION, round((-seconds if text.startswith("-") else seconds) * 1e9))
     return text
 
 
-# MERGED Checks the rules in CEL of definitions, and compiles them.
-
-RULES: Final = "x-kubernetes-validations"
-_REASONS: Final = (
-    "FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"
-)  # fmt: skip
-_BYTES_MAX: Final = 16 * 1024
-_FIELD_PATH: Final = re.compile(r"(?:\.[A-Za-z_][\w-]*|\['[^']+'\])+")
-
-
-def check_rule_fields(rules: list[Object], path: str, causes: FieldErrors) -> None:
-    """Check what can be checked without compiling."""
-    for number, rule in enumerate(rules):
-        field, text = f"{path}.{RULES}[{number}]", rule.get("rule", "")
+def validate_rule_fields(rules: list[Object], path: str, errors: FieldErrors) -> None:
+    """Validate the entries of `x-kubernetes-validations` without compiling them."""
+    for index, rule in enumerate(rules):
+        field, expression = f"{path}.{VALIDATIONS}[{index}]", rule.get("rule", "")
         message = rule.get("message", "")
-        if not text.strip():
-            causes.required(f"{field}.rule", "rule is not specified")
-        elif len(text) > _BYTES_MAX:
-            causes.too_long(f"{field}.rule", _BYTES_MAX)
-        elif "\n" in text.strip() and not message.strip():
+        if not expression.strip():
+            errors.required(f"{field}.rule", "rule is not specified")
+        elif len(expression) > _RULE_LENGTH_MAX:
+            errors.too_long(f"{field}.rule", _RULE_LENGTH_MAX)
+        elif "\n" in expression.strip() and not message.strip():
             detail = "message must be specified if rule contains line breaks"
-            causes.required(f"{field}.message", detail)
+            errors.required(f"{field}.message", detail)
         if "\n" in message.strip():
-            causes.invalid(f"{field}.message", message, "must not contain line breaks")
+            errors.invalid(f"{field}.message", message, "must not contain line breaks")
         if rule.get("reason", _REASONS[0]) not in _REASONS:
-            causes.unsupported(f"{field}.reason", rule["reason"], _REASONS)
-        place = rule.get("fieldPath")
-        if place and not _FIELD_PATH.fullmatch(place):
-            causes.invalid(f"{field}.fieldPath", place, "must be a valid path")
+            errors.unsupported(f"{field}.reason", rule["reason"], _REASONS)
+        field_path = rule.get("fieldPath")
+        if field_path and not _FIELD_PATH.fullmatch(field_path):
+            errors.invalid(f"{field}.fieldPath", field_path, "must be a valid path")
 
 
-async def compile_rules(process: CelEvaluator, item: Object, causes: FieldErrors) -> None:
-    """Add the causes why rules of a definition cannot be compiled. Raises `Refused`."""
-    found = await offload(LARGE, _rules_in, item)
-    for field, rule, fixed in found:
-        if fixed and uses_old(rule["rule"]):
-            text = (
-                f"oldSelf cannot be used on the uncorrelatable portion of the schema within {fixed}"
+async def compile_rules(cel: CelEvaluator, crd: Object, errors: FieldErrors) -> None:
+    """Add a field error for each rule of a CRD that does not compile. Raises `StatusError`."""
+    located_rules = await offload(LARGE, _rules_in, crd)
+    for field, rule, uncorrelatable in located_rules:
+        if uncorrelatable and _is_transition_rule(rule["rule"]):
+            detail = (
+                "oldSelf cannot be used on the uncorrelatable portion of the schema within "
+                f"{uncorrelatable}"
             )
-            causes.invalid(field, rule["rule"], text)
-    if not found:
+            errors.invalid(field, rule["rule"], detail)
+    if not located_rules:
         return
     rules = tuple(
-        Rule(expression_of(rule), rule.get("messageExpression", "")) for _, rule, _ in found
+        CelRule(_expression_of(rule), rule.get("messageExpression", ""))
+        for _, rule, _ in located_rules
     )
-    for fault in await process.ask(Request((Subject(rules),), is_new=True)):
-        field, rule, _ = found[fault.place[1]]
-        causes.invalid(field, rule["rule"], f"compilation failed: {fault.error}")
+    for failure in await cel.validate(RuleRequest((RuleTarget(rules),), compile_only=True)):
+        field, rule, _ = located_rules[failure.position[1]]
+        errors.invalid(field, rule["rule"], f"compilation failed: {failure.error}")
 
 
-def _rules_in(item: Object) -> list[tuple[str, Object, str]]:
-    """Return the rules of a definition with their fields, and the list without old values."""
+def _rules_in(crd: Object) -> list[tuple[str, Object, str]]:
+    """Return the path of each rule in a CRD, the rule, and its uncorrelatable ancestor or ""."""
     return [
-        (f"{path}.{RULES}[{number}].rule", rule, fixed)
-        for place, version in enumerate(item["spec"]["versions"])
-        for path, schema, fixed in _schemas(
+        (f"{path}.{VALIDATIONS}[{index}].rule", rule, uncorrelatable)
+        for version_index, version in enumerate(crd["spec"]["versions"])
+        for path, schema, uncorrelatable in _walk_schemas(
             version["schema"]["openAPIV3Schema"],
-            f"spec.versions[{place}].schema.openAPIV3Schema",
+            f"spec.versions[{version_index}].schema.openAPIV3Schema",
         )
-        for number, rule in enumerate(schema.get(RULES, ()))
+        for index, rule in enumerate(schema.get(VALIDATIONS, ()))
     ]
 
 
-def _schemas(schema: Any, path: str, fixed: str = "") -> Iterator[tuple[str, Object, str]]:  # noqa: ANN401
-    """Return all schemas with their places, and the list whose items have no old value."""
+def _walk_schemas(
+    schema: JsonValue, path: str, uncorrelatable: str = ""
+) -> Iterator[tuple[str, Object, str]]:
+    """Yield each schema with its path, and the path of the ancestor that prevents `oldSelf`."""
     if not isinstance(schema, dict):
         return
     path = abridged(path)
-    yield path, schema, fixed
-    for name, inner in schema.get("properties", {}).items():
-        is_whole = schema.get("x-kubernetes-map-type") == "atomic"
-        yield from _schemas(inner, f"{path}.properties[{name}]", fixed or path * is_whole)
-    is_divided = schema.get("x-kubernetes-list-type") == "map"
-    yield from _schemas(schema.get("items"), f"{path}.items", fixed or path * (not is_divided))
-    yield from _schemas(schema.get("additionalProperties"), f"{path}.additionalProperties", fixed)
+    yield path, schema, uncorrelatable
+    for name, child in schema.get("properties", {}).items():
+        is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
+        yield from _walk_schemas(
+            child, f"{path}.properties[{name}]", uncorrelatable or path * is_atomic
+        )
+    is_map_list = schema.get("x-kubernetes-list-type") == "map"
+    yield from _walk_schemas(
+        schema.get("items"), f"{path}.items", uncorrelatable or path * (not is_map_list)
+    )
+    yield from _walk_schemas(
+        schema.get("additionalProperties"), f"{path}.additionalProperties", uncorrelatable
+    )

@@ -1,197 +1,208 @@
-"""The structural schema of a custom kind, and how objects are read with it.
+"""The structural schema of a custom resource, and the pruning and defaulting of its objects.
 
-Fields that the schema does not have are left out, and missing ones get their defaults. Checks of
-values are separate, because an object that is already stored can break newer rules.
+Validation is separate, because a stored object must stay readable when its schema gets stricter.
 """
 
 from __future__ import annotations
-
-from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
-
-import msgspec
-
-from decube.kit.document_limits import EXPANSION_BYTES_MAX, TooLarge
-from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
+from decube.kit.document_limits import EXPANSION_BYTES_MAX
+from decube.kit.document_limits import TooLarge
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields
+from decube.parts.orchestrator.model.schema.decoder import normalize
 from decube.parts.orchestrator.model.schema.types import META
-from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, WHOLE, Shape, shape_of
+from decube.parts.orchestrator.registry.patches.managed.shapes import ATOMIC
+from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS
+from decube.parts.orchestrator.registry.patches.managed.shapes import Shape
+from decube.parts.orchestrator.registry.patches.managed.shapes import shape_of
+from functools import cached_property
+from typing import Any
+from typing import Final
+from typing import TYPE_CHECKING
+import msgspec
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
+    from decube.parts.orchestrator.model.metadata import JsonValue
     from decube.parts.orchestrator.model.metadata import Object
 
-IDENTITY: Final = ("apiVersion", "kind", "metadata")
-"""The fields of each object, which a schema does not describe."""
+IMPLICIT_FIELDS: Final = ("apiVersion", "kind", "metadata")
+"""The fields that every object has, whatever its schema says."""
 _DEFAULT_OVERHEAD_BYTES: Final = len('"":,')
 
 
-class Schema:
-    """A schema, from its `JSONSchemaProps` in a definition."""
+class StructuralSchema:
+    """A node of an `openAPIV3Schema`, like `structuralschema.Structural`."""
 
     def __init__(self, source: Object) -> None:
         self.source = source
         self.default = source.get("default")
         self.is_nullable = bool(source.get("nullable"))
-        self.keeps_unknown = bool(source.get("x-kubernetes-preserve-unknown-fields"))
-        self.is_object = bool(source.get("x-kubernetes-embedded-resource"))
-        """Whether the value is an object with a kind and metadata."""
+        self.preserves_unknown = bool(source.get("x-kubernetes-preserve-unknown-fields"))
+        self.is_embedded_resource = bool(source.get("x-kubernetes-embedded-resource"))
+
         self.is_map = "additionalProperties" in source
-        """Whether the value can have any field."""
 
     @cached_property
-    def fields(self) -> dict[str, Schema]:
-        """The schemas of the named fields."""
-        return {name: Schema(one) for name, one in self.source.get("properties", {}).items()}
+    def fields(self) -> dict[str, StructuralSchema]:
+        """The schemas in `properties`."""
+        return {
+            name: StructuralSchema(child)
+            for name, child in self.source.get("properties", {}).items()
+        }
 
     @cached_property
-    def entries(self) -> Schema | None:
-        """The schema of the entries of a map."""
-        found = self.source.get("additionalProperties")
-        return Schema(found) if isinstance(found, dict) else None
+    def entries(self) -> StructuralSchema | None:
+        """The schema in `additionalProperties`, for the values of a map."""
+        source = self.source.get("additionalProperties")
+        return StructuralSchema(source) if isinstance(source, dict) else None
 
     @cached_property
-    def items(self) -> Schema | None:
-        """The schema of the items of a list."""
-        found = self.source.get("items")
-        return Schema(found) if isinstance(found, dict) else None
+    def items(self) -> StructuralSchema | None:
+        """The schema in `items`, for the elements of a list."""
+        source = self.source.get("items")
+        return StructuralSchema(source) if isinstance(source, dict) else None
 
     @property
-    def parts(self) -> Iterator[Schema]:
-        """The schemas of all fields, entries and items."""
+    def children(self) -> Iterator[StructuralSchema]:
+        """The schemas in `properties`, `additionalProperties` and `items`."""
         yield from self.fields.values()
-        yield from (part for part in (self.entries, self.items) if part is not None)
+        yield from (child for child in (self.entries, self.items) if child is not None)
 
     @cached_property
     def has_rules(self) -> bool:
-        """Whether the value or a part of it has rules in CEL."""
-        found = bool(self.source.get("x-kubernetes-validations"))
-        return found or any(part.has_rules for part in self.parts)
+        """Whether this schema or a descendant has `x-kubernetes-validations`."""
+        has_own = bool(self.source.get("x-kubernetes-validations"))
+        return has_own or any(child.has_rules for child in self.children)
 
     @cached_property
     def has_defaults(self) -> bool:
-        """Whether the value or a part of it has a default."""
-        return self.default is not None or any(part.has_defaults for part in self.parts)
+        """Whether this schema or a descendant has a `default`."""
+        return self.default is not None or any(child.has_defaults for child in self.children)
 
     @cached_property
-    def defaulted_fields(self) -> dict[str, Schema]:
-        """The schemas of the fields that have a default."""
-        return {name: inner for name, inner in self.fields.items() if inner.default is not None}
+    def defaulted_fields(self) -> dict[str, StructuralSchema]:
+        """The `properties` that have a `default`."""
+        return {name: child for name, child in self.fields.items() if child.default is not None}
 
     @cached_property
     def default_json(self) -> bytes:
-        """The default with the defaults of its parts. Raises `TooLarge` and `WrongType`."""
+        """The `default` as JSON, with nested defaults applied. Raises `TooLarge`, `WrongType`."""
         if self.default is None:
             return b"null"
-        return msgspec.json.encode(read_value(self.default, self, UnknownFields()))
+        return msgspec.json.encode(prune_and_default(self.default, self, UnknownFields()))
 
-    def of_field(self, name: str) -> Schema | None:
-        """Return the schema of a field or entry."""
+    def of_field(self, name: str) -> StructuralSchema | None:
+        """Return the schema of a property, falling back to `additionalProperties`."""
         return self.fields.get(name) or self.entries
 
     @cached_property
     def shape(self) -> Shape:
-        """Which parts of the value can have managers of their own."""
+        """How server-side apply merges this value, by its list type or map type."""
         source = self.source
         if source.get("x-kubernetes-map-type") == "atomic":
-            return WHOLE
+            return ATOMIC
         if source.get("type") == "array":
             return self._shape_of_list()
-        if self.fields or self.is_object:
-            known = {"apiVersion": WHOLE, "kind": WHOLE, "metadata": shape_of(META)}
-            fields = {name: one.shape for name, one in self.fields.items()}
-            if self.is_object:
-                fields |= known
-            return Shape(lambda: fields, items=ANY if self.keeps_unknown else None)
+        if self.fields or self.is_embedded_resource:
+            implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": shape_of(META)}
+            fields = {name: child.shape for name, child in self.fields.items()}
+            if self.is_embedded_resource:
+                fields |= implicit
+            return Shape(lambda: fields, items=SCHEMALESS if self.preserves_unknown else None)
         if self.is_map:
-            return Shape(items=self.entries.shape if self.entries else ANY)
-        return ANY if self.keeps_unknown else WHOLE
+            return Shape(items=self.entries.shape if self.entries else SCHEMALESS)
+        return SCHEMALESS if self.preserves_unknown else ATOMIC
 
     def _shape_of_list(self) -> Shape:
-        relation = self.source.get("x-kubernetes-list-type", "atomic")
-        if relation == "atomic" or self.items is None:
-            return WHOLE
+        list_type = self.source.get("x-kubernetes-list-type", "atomic")
+        if list_type == "atomic" or self.items is None:
+            return ATOMIC
         names = sorted(self.source.get("x-kubernetes-list-map-keys", ()))
         fields = self.items.fields
         keys = {name: fields[name].default for name in names if name in fields}
-        return Shape(items=self.items.shape, keys=keys if relation == "map" else {})
+        return Shape(items=self.items.shape, keys=keys if list_type == "map" else {})
 
 
-def read_object(value: Object, schema: Schema | None, unknown: UnknownFields) -> Object:
-    """Return an object with its identity, without unknown fields, and with its defaults.
+def prune_and_default_object(
+    value: Object, schema: StructuralSchema | None, unknown: UnknownFields
+) -> Object:
+    """Return an object without unknown fields and with defaults, and decode its `metadata`.
 
-    Raises `WrongType` for wrong metadata, and `TooLarge`.
+    Pruned fields are added to `unknown`. Raises `WrongType` for invalid metadata, and `TooLarge`.
     """
-    return _Reader(unknown).read_object(value, schema)
+    return _Pruner(unknown).read_object(value, schema)
 
 
-def read_value(value: Any, schema: Schema | None, unknown: UnknownFields) -> Any:  # noqa: ANN401
-    """Return a value in the form in which it is stored. Raises `WrongType` and `TooLarge`."""
-    return _Reader(unknown).read(value, schema)
+def prune_and_default(
+    value: JsonValue, schema: StructuralSchema | None, unknown: UnknownFields
+) -> JsonValue:
+    """Return a value without unknown fields and with defaults. Raises `WrongType`, `TooLarge`."""
+    return _Pruner(unknown).read(value, schema)
 
 
-class _Reader:
-    """Reads one value. It limits the sum of the defaults, which each item of a list can get."""
+class _Pruner:
+    """Prunes and defaults one value. It limits the total size of defaults, which lists multiply."""
 
     def __init__(self, unknown: UnknownFields) -> None:
         self._unknown = unknown
         self._default_bytes = 0
 
-    def read_object(self, value: Object, schema: Schema | None) -> Object:
-        found = {name: value[name] for name in IDENTITY if name in value}
-        if "metadata" in found:
-            known = len(self._unknown)
-            found["metadata"] = normalize(found["metadata"], META, self._unknown)
-            self._unknown.add_parent(known, "metadata")
-        rest = {name: item for name, item in value.items() if name not in IDENTITY}
-        return found | self._read_fields(rest, schema)
+    def read_object(self, value: Object, schema: StructuralSchema | None) -> Object:
+        implicit = {name: value[name] for name in IMPLICIT_FIELDS if name in value}
+        if "metadata" in implicit:
+            unknown_count = len(self._unknown)
+            implicit["metadata"] = normalize(implicit["metadata"], META, self._unknown)
+            self._unknown.add_parent(unknown_count, "metadata")
+        rest = {name: item for name, item in value.items() if name not in IMPLICIT_FIELDS}
+        return implicit | self._read_fields(rest, schema)
 
-    def read(self, value: Any, schema: Schema | None) -> Any:  # noqa: ANN401 - any JSON
+    def read(self, value: JsonValue, schema: StructuralSchema | None) -> JsonValue:
         if type(value) is dict:
-            if schema is not None and schema.is_object:
+            if schema is not None and schema.is_embedded_resource:
                 return self.read_object(value, schema)
             return self._read_fields(value, schema)
         return self._read_items(value, schema) if type(value) is list else value
 
-    def _read_items(self, value: list[Any], schema: Schema | None) -> list[Any]:
-        inner, unknown = schema and schema.items, self._unknown
-        if schema is not None and schema.keeps_unknown and inner is None:
+    def _read_items(self, value: list[Any], schema: StructuralSchema | None) -> list[Any]:
+        child, unknown = schema and schema.items, self._unknown
+        if schema is not None and schema.preserves_unknown and child is None:
             return list(value)
-        found = []
+        pruned = []
         for index, item in enumerate(value):
-            if item is None and inner is not None and not inner.is_nullable:
-                found.append(self._default(inner))
+            if item is None and child is not None and not child.is_nullable:
+                pruned.append(self._default(child))
                 continue
-            known = len(unknown)
-            found.append(self.read(item, inner))
-            if len(unknown) > known:
-                unknown.add_parent(known, f"[{index}]")
-        return found
+            unknown_count = len(unknown)
+            pruned.append(self.read(item, child))
+            if len(unknown) > unknown_count:
+                unknown.add_parent(unknown_count, f"[{index}]")
+        return pruned
 
-    def _read_fields(self, value: Object, schema: Schema | None) -> Object:
-        found: Object = {}
+    def _read_fields(self, value: Object, schema: StructuralSchema | None) -> Object:
+        pruned: Object = {}
         unknown = self._unknown
         for name, item in value.items():
-            inner = schema and schema.of_field(name)
-            if inner is None and (schema is None or not (schema.keeps_unknown or schema.is_map)):
+            child = schema and schema.of_field(name)
+            if child is None and (
+                schema is None or not (schema.preserves_unknown or schema.is_map)
+            ):
                 unknown.append([name])
-            elif inner is None and schema is not None and schema.keeps_unknown:
-                found[name] = item
-            elif item is None and inner is not None and not inner.is_nullable:
-                if inner.default is not None:
-                    found[name] = self._default(inner)
+            elif child is None and schema is not None and schema.preserves_unknown:
+                pruned[name] = item
+            elif item is None and child is not None and not child.is_nullable:
+                if child.default is not None:
+                    pruned[name] = self._default(child)
             else:
-                known = len(unknown)
-                found[name] = self.read(item, inner)
-                if len(unknown) > known:
-                    unknown.add_parent(known, name)
-        for name, inner in schema.defaulted_fields.items() if schema is not None else ():
-            if name not in found:
+                unknown_count = len(unknown)
+                pruned[name] = self.read(item, child)
+                if len(unknown) > unknown_count:
+                    unknown.add_parent(unknown_count, name)
+        for name, child in schema.defaulted_fields.items() if schema is not None else ():
+            if name not in pruned:
                 self._default_bytes += len(name)
-                found[name] = self._default(inner)
-        return found
+                pruned[name] = self._default(child)
+        return pruned
 
-    def _default(self, schema: Schema) -> Any:  # noqa: ANN401 - any JSON
+    def _default(self, schema: StructuralSchema) -> JsonValue:
         self._default_bytes += len(schema.default_json) + _DEFAULT_OVERHEAD_BYTES
         if self._default_bytes > EXPANSION_BYTES_MAX:
             raise TooLarge(f"its defaults have more than {EXPANSION_BYTES_MAX} bytes")

@@ -1,1 +1,1 @@
-"""Managed fields: which client set which fields of an object, and server-side apply."""
+"""`managedFields` and server-side apply, like `sigs.k8s.io/structured-merge-diff`."""

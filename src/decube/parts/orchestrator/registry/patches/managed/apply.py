@@ -1,6 +1,11 @@
-"""Server-side apply: an object gets what a manager wants, and loses what the manager gave up.
+"""Server-side apply: merges a configuration, and prunes the fields that its manager dropped.
 
-It is a conflict if another manager has another value for a field, unless the client forces it.
+Changing a field that another manager owns is a conflict, unless the client forces it.
+
+Fields that still match the `last-applied-configuration` annotation belong to client-side `kubectl
+apply`, so `kubectl apply --server-side` takes them without a conflict, and keeps the annotation
+current. `decube apply` does the same. It also prunes the fields that kubectl applied and its file
+lacks, and never conflicts with other `decube` commands.
 """
 
 from __future__ import annotations
@@ -13,31 +18,31 @@ from decube.kit.json_documents import decode_json
 from decube.parts.orchestrator.registry.patches.managed.entries import (
     APPLY,
     UPDATE,
-    Entry,
+    FieldWriter,
+    ManagedEntry,
     Managers,
-    Writer,
-    identity,
-    listed_entries,
-    read_entries,
-    release,
+    index_entries,
+    manager_id,
+    release_fields,
+    sorted_entries,
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
-    Fields,
+    FieldSet,
     as_json,
     difference,
     intersection,
+    recursive_difference,
     union,
     union_all,
-    without,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
-    Mentioned,
+    FieldCollector,
     compare,
     fields_in,
-    managed_part,
     merge,
-    named,
-    remove,
+    remove_fields,
+    strip_unmanaged,
+    with_parent_structs,
     without_unmanaged,
 )
 
@@ -46,179 +51,187 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.shapes import Shape
     from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
 
-_FAULTS_MAX: Final = 100
-_BEFORE: Final = "before-first-apply"
+_ERRORS_MAX: Final = 100
+_BEFORE_FIRST_APPLY: Final = "before-first-apply"
+_LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
+_KUBECTL: Final = "kubectl"
+_CLIENT_SIDE: Final = "kubectl-client-side-apply"
+_DECUBE: Final = "decube"
+_LAST_APPLIED_FIELDS: Final[FieldSet] = {
+    "f:metadata": {"f:annotations": {".": {}, f"f:{_LAST_APPLIED}": {}}}
+}
 
 
-class Conflicts(Exception):
-    """Other managers have other values for some fields."""
+class ApplyConflict(Exception):
+    """An apply would change fields that other managers own."""
 
-    def __init__(self, found: list[tuple[Entry, Fields]]) -> None:
+    def __init__(self, conflicts: list[tuple[ManagedEntry, FieldSet]]) -> None:
         super().__init__("fields have other managers")
-        self.found = found
+        self.conflicts = conflicts
 
 
-class Malformed(Exception):
-    """A configuration does not have the type of its object."""
+class InvalidConfiguration(Exception):
+    """An applied configuration does not match the schema of its kind."""
 
 
-class Applied(NamedTuple):
-    """What an apply makes of an object."""
+class ApplyResult(NamedTuple):
+    """The object and its `managedFields` after an apply."""
 
     item: Object
-    entries: list[Entry]
+    entries: list[ManagedEntry]
 
 
-def apply(
-    live: Object, config: Object, kind: ObjectType, writer: Writer, *, is_forced: bool
-) -> Applied:
-    """Apply a configuration to an object. Raises `Conflicts` and `Malformed`."""
-    shape, managers = kind.shape, _managers(live, kind, writer)
-    mentioned = without(configured(config, shape), writer.ignored)
-    wanted = without_unmanaged(mentioned)
-    entry = writer.entry(APPLY, wanted)
-    name = identity(entry)
+def apply_configuration(
+    live: Object, config: Object, object_type: ObjectType, writer: FieldWriter, *, is_forced: bool
+) -> ApplyResult:
+    """Apply a configuration to a live object, like `Updater.Apply`.
+
+    Raises `ApplyConflict` and `InvalidConfiguration`.
+    """
+    shape, managers = object_type.shape, _live_managers(live, object_type, writer)
+    mentioned = recursive_difference(configured_fields(config, shape), writer.ignored)
+    owned_fields = without_unmanaged(mentioned)
+    entry = writer.entry(APPLY, owned_fields)
+    name = manager_id(entry)
     last = managers.get(name)
     managers[name] = entry
     item = merge(live, config, shape)
     if last is not None:
-        owned = union_all([mentioned, *(other["fieldsV1"] for other in managers.values())])
+        owned = union_all(
+            [mentioned, *(manager_entry["fieldsV1"] for manager_entry in managers.values())]
+        )
         if difference(last["fieldsV1"], owned):
             item = _pruned(item, last["fieldsV1"], owned, shape)
-    changes = compare(managed_part(live), managed_part(item), shape).without(writer.ignored)
+    diff = compare(strip_unmanaged(live), strip_unmanaged(item), shape).without(writer.ignored)
     if not is_forced:
-        _check_conflicts(managers, changes.written, entry)
-    release(managers, changes, name)
-    if not wanted:
+        _check_conflicts(managers, diff.written, entry)
+    release_fields(managers, diff, name)
+    if not owned_fields:
         del managers[name]
     elif item == live:
         # An apply that changes nothing does not count as a new one.
         managers[name] = {**entry, "time": last.get("time") if last else None}
-    return Applied(item, listed_entries(managers))
+    return ApplyResult(item, sorted_entries(managers))
 
 
-def configured(config: Object, shape: Shape) -> Fields:
-    """Return the fields that a configuration has. Raises `Malformed`."""
-    mentioned = Mentioned()
-    found = mentioned.read(config, shape)
-    if faults := mentioned.faults:
-        raise Malformed(
-            faults[0] if len(faults) == 1 else "\n  ".join(["errors:", *faults[:_FAULTS_MAX]])
+def configured_fields(config: Object, shape: Shape) -> FieldSet:
+    """Return the field set of a configuration. Raises `InvalidConfiguration`."""
+    collector = FieldCollector()
+    fields = collector.read(config, shape)
+    if errors := collector.errors:
+        raise InvalidConfiguration(
+            errors[0] if len(errors) == 1 else "\n  ".join(["errors:", *errors[:_ERRORS_MAX]])
         )
-    return found
+    return fields
 
 
-def _managers(live: Object, kind: ObjectType, writer: Writer) -> Managers:
-    """Return the entries of an object. If it has none, all its fields get one manager."""
-    managers = read_entries(live["metadata"].get("managedFields"))
+def _live_managers(live: Object, object_type: ObjectType, writer: FieldWriter) -> Managers:
+    """Return an object's managers. An untracked object gets `before-first-apply` for all fields."""
+    managers = index_entries(live["metadata"].get("managedFields"))
     if not managers and live["metadata"].get("uid"):
-        first = msgspec.structs.replace(writer, manager=_BEFORE)
-        changes = compare(kind.empty_part, managed_part(live), kind.shape)
-        entry = first.entry(UPDATE, without(changes.written, writer.ignored))
-        managers[identity(entry)] = entry
+        first = msgspec.structs.replace(writer, manager=_BEFORE_FIRST_APPLY)
+        diff = compare(object_type.empty_part, strip_unmanaged(live), object_type.shape)
+        entry = first.entry(UPDATE, recursive_difference(diff.written, writer.ignored))
+        managers[manager_id(entry)] = entry
     return managers
 
 
-def _check_conflicts(managers: Managers, written: Fields, own: Entry) -> None:
-    found = [
+def _check_conflicts(managers: Managers, written: FieldSet, own: ManagedEntry) -> None:
+    conflicts = [
         (entry, fields)
         for entry in managers.values()
         if entry is not own and (fields := intersection(entry["fieldsV1"], written))
     ]
-    if found:
-        raise Conflicts(found)
+    if conflicts:
+        raise ApplyConflict(conflicts)
 
 
-def _pruned(item: Object, last: Fields, owned: Fields, shape: Shape) -> Object:
-    """Remove what the manager applied last time and not now, if it has no other manager."""
-    last, present = named(last, shape), named(fields_in(item, shape), shape)
-    kept = remove(item, last, shape)
-    kept_fields = union(named(fields_in(kept, shape), shape), named(owned, shape))
-    kept = remove(item, difference(present, kept_fields), shape)
-    lost = difference(present, named(fields_in(kept, shape), shape))
-    pruned: Object = remove(item, intersection(lost, last), shape)
+def _pruned(item: Object, last: FieldSet, owned: FieldSet, shape: Shape) -> Object:
+    """Remove the fields that the manager no longer applies, unless another manager owns them."""
+    last, present = (
+        with_parent_structs(last, shape),
+        with_parent_structs(fields_in(item, shape), shape),
+    )
+    kept = remove_fields(item, last, shape)
+    kept_fields = union(
+        with_parent_structs(fields_in(kept, shape), shape), with_parent_structs(owned, shape)
+    )
+    kept = remove_fields(item, difference(present, kept_fields), shape)
+    lost = difference(present, with_parent_structs(fields_in(kept, shape), shape))
+    pruned: Object = remove_fields(item, intersection(lost, last), shape)
     return pruned
 
 
-# MERGED The annotation in which client-side `kubectl apply` keeps its last configuration.
-# MERGED
-# MERGED Fields that still are as this annotation says belong to kubectl, so `kubectl apply --server-side`
-# MERGED has no conflict about them. It keeps the annotation current for older clients.
-# MERGED
-# MERGED `decube apply` does the same. It also removes the fields that kubectl applied and its file lacks,
-# MERGED and has no conflict with what other commands of `decube` changed.
+def apply_with_migration(
+    live: Object, config: Object, object_type: ObjectType, writer: FieldWriter, *, is_forced: bool
+) -> ApplyResult:
+    """Apply a configuration, migrating from client-side apply for `kubectl` and `decube`.
 
-_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
-_KUBECTL: Final = "kubectl"
-_CLIENT_SIDE: Final = "kubectl-client-side-apply"
-_DECUBE: Final = "decube"
-_KEPT: Final[Fields] = {"f:metadata": {"f:annotations": {".": {}, f"f:{_ANNOTATION}": {}}}}
-
-
-def apply_as(
-    live: Object, config: Object, kind: ObjectType, writer: Writer, *, is_forced: bool
-) -> Applied:
-    """Apply a configuration, with the rules for kubectl. Raises `Conflicts` and `Malformed`."""
+    Raises `ApplyConflict` and `InvalidConfiguration`.
+    """
     if writer.manager not in (_KUBECTL, _DECUBE):
-        return apply(live, config, kind, writer, is_forced=is_forced)
+        return apply_configuration(live, config, object_type, writer, is_forced=is_forced)
     own: tuple[str, ...] = ()
     if writer.manager == _DECUBE:
-        live, own = _taken_over(live, writer), (_DECUBE,)
+        live, own = _adopt_client_side_fields(live, writer), (_DECUBE,)
     try:
-        found = apply(live, config, kind, writer, is_forced=is_forced)
-    except Conflicts as conflicts:
-        allowed = _allowed(live, kind.shape)
-        left = [
+        result = apply_configuration(live, config, object_type, writer, is_forced=is_forced)
+    except ApplyConflict as conflicts:
+        allowed = _unchanged_since_last_apply(live, object_type.shape)
+        remaining = [
             (entry, rest)
-            for entry, fields in conflicts.found
+            for entry, fields in conflicts.conflicts
             if entry.get("manager") not in own and (rest := difference(fields, allowed))
         ]
-        if left:
-            raise Conflicts(left) from None
-        found = apply(live, config, kind, writer, is_forced=True)
-    annotations = found.item["metadata"].get("annotations") or {}
-    if not annotations.get(_ANNOTATION):
-        return found
-    annotations = {**annotations, _ANNOTATION: _encoded(config)}
-    metadata = {**found.item["metadata"], "annotations": annotations}
-    return Applied({**found.item, "metadata": metadata}, found.entries)
+        if remaining:
+            raise ApplyConflict(remaining) from None
+        result = apply_configuration(live, config, object_type, writer, is_forced=True)
+    annotations = result.item["metadata"].get("annotations") or {}
+    if not annotations.get(_LAST_APPLIED):
+        return result
+    annotations = {**annotations, _LAST_APPLIED: _encode_last_applied(config)}
+    metadata = {**result.item["metadata"], "annotations": annotations}
+    return ApplyResult({**result.item, "metadata": metadata}, result.entries)
 
 
-def _taken_over(live: Object, writer: Writer) -> Object:
-    """Return an object as if a writer had applied what client-side `kubectl apply` has."""
-    managers = read_entries(live["metadata"].get("managedFields"))
+def _adopt_client_side_fields(live: Object, writer: FieldWriter) -> Object:
+    """Return an object in which `writer` owns the fields of client-side `kubectl apply`."""
+    managers = index_entries(live["metadata"].get("managedFields"))
     applied = []
     for name, entry in managers.items():
         if entry.get("manager") == _CLIENT_SIDE:
-            applied.append(difference(entry["fieldsV1"], _KEPT))
-            managers[name] = {**entry, "fieldsV1": intersection(entry["fieldsV1"], _KEPT)}
+            applied.append(difference(entry["fieldsV1"], _LAST_APPLIED_FIELDS))
+            managers[name] = {
+                **entry,
+                "fieldsV1": intersection(entry["fieldsV1"], _LAST_APPLIED_FIELDS),
+            }
     if not (taken := union_all(applied)):
         return live
-    name = identity(writer.entry(APPLY, {}))
+    name = manager_id(writer.entry(APPLY, {}))
     managers[name] = writer.entry(APPLY, union(managers.get(name, {}).get("fieldsV1", {}), taken))
-    entries = [entry for entry in listed_entries(managers) if entry["fieldsV1"]]
+    entries = [entry for entry in sorted_entries(managers) if entry["fieldsV1"]]
     return {**live, "metadata": {**live["metadata"], "managedFields": entries}}
 
 
-def _allowed(live: Object, shape: Shape) -> Fields:
-    """Return the fields that are as kubectl applied them last."""
+def _unchanged_since_last_apply(live: Object, shape: Shape) -> FieldSet:
+    """Return the fields that still have their value from the last-applied annotation."""
     annotations = live["metadata"].get("annotations") or {}
     try:
-        last, _ = decode_json((annotations.get(_ANNOTATION) or "{}").encode())
+        last, _ = decode_json((annotations.get(_LAST_APPLIED) or "{}").encode())
         if not isinstance(last, dict) or last.get("apiVersion") != live["apiVersion"]:
             return {}
-        fields = without_unmanaged(configured(last, shape))
-    except (ValueError, Malformed):
+        fields = without_unmanaged(configured_fields(last, shape))
+    except (ValueError, InvalidConfiguration):
         return {}
-    for changed in compare(managed_part(last), managed_part(live), shape):
+    for changed in compare(strip_unmanaged(last), strip_unmanaged(live), shape):
         fields = difference(fields, changed)
     return fields
 
 
-def _encoded(config: Object) -> str:
+def _encode_last_applied(config: Object) -> str:
     metadata = dict(config.get("metadata") or {})
     if annotations := metadata.get("annotations"):
         metadata["annotations"] = {
-            name: value for name, value in annotations.items() if name != _ANNOTATION
+            name: value for name, value in annotations.items() if name != _LAST_APPLIED
         }
     return f"{as_json({**config, 'metadata': metadata})}\n"

@@ -1,4 +1,8 @@
-"""The entries of `metadata.managedFields`: for each way in which a manager writes, its fields."""
+"""The entries of `metadata.managedFields`, and how a create, update or patch changes them.
+
+The writer takes ownership of the fields that it adds or modifies, and all other managers lose them.
+An object without `managedFields` stays untracked until its first apply.
+"""
 
 from __future__ import annotations
 
@@ -8,41 +12,44 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
-    Fields,
-    canonical,
+    FieldSet,
+    canonicalize,
     difference,
+    recursive_difference,
     union,
     union_all,
-    without,
 )
-from decube.parts.orchestrator.registry.patches.managed.typed_values import compare, managed_part
+from decube.parts.orchestrator.registry.patches.managed.typed_values import compare, strip_unmanaged
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.patches.managed.typed_values import Changes, ObjectType
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
+    from decube.parts.orchestrator.registry.patches.managed.typed_values import (
+        FieldDiff,
+        ObjectType,
+    )
 
 APPLY: Final = "Apply"
 UPDATE: Final = "Update"
 _UPDATES_MAX: Final = 10
 _ANCIENT: Final = "ancient-changes"
 _UNKNOWN: Final = "unknown"
+ManagedEntry = dict[str, Any]
+ManagerId = tuple[str, str, str, str]
+Managers = dict[ManagerId, ManagedEntry]
+_SECTIONS_MAX: Final = 128
 
-Entry = dict[str, Any]
-Identity = tuple[str, str, str, str]
-Managers = dict[Identity, Entry]
 
-
-class Writer(msgspec.Struct, frozen=True, kw_only=True):
-    """The client of a write. `ignored` has the fields that the write cannot change."""
+class FieldWriter(msgspec.Struct, frozen=True, kw_only=True):
+    """The field manager of one write. `ignored` holds the fields that the write cannot change."""
 
     manager: str
     api_version: str
     time: str
     subresource: str = ""
-    ignored: Fields = msgspec.field(default_factory=dict)
+    ignored: FieldSet = msgspec.field(default_factory=dict)
 
-    def entry(self, operation: str, fields: Fields) -> Entry:
-        """Return the entry for fields that this client sets."""
+    def entry(self, operation: str, fields: FieldSet) -> ManagedEntry:
+        """Return a `managedFields` entry by which this manager owns `fields`."""
         return {
             "manager": self.manager or _UNKNOWN,
             "operation": operation,
@@ -54,17 +61,17 @@ class Writer(msgspec.Struct, frozen=True, kw_only=True):
         }
 
 
-def identity(entry: Entry) -> Identity:
-    """Return what entries of the same manager have in common. Apply counts in all versions."""
+def manager_id(entry: ManagedEntry) -> ManagerId:
+    """Return what identifies an entry's manager, like `BuildManagerIdentifier`."""
     operation = entry["operation"]
     version = "" if operation == APPLY else entry["apiVersion"]
     return entry.get("manager", ""), operation, version, entry.get("subresource", "")
 
 
-def read_entries(listed: list[Entry] | None) -> Managers:
-    """Return entries by their identity. Raises `ValueError` if they are malformed."""
-    found = {}
-    for entry in listed or ():
+def index_entries(entries: list[ManagedEntry] | None) -> Managers:
+    """Index `managedFields` by manager. Raises `ValueError` for a malformed entry."""
+    managers = {}
+    for entry in entries or ():
         if (
             entry.get("operation") not in (APPLY, UPDATE)
             or not entry.get("apiVersion")
@@ -72,20 +79,20 @@ def read_entries(listed: list[Entry] | None) -> Managers:
             or not isinstance(entry.get("fieldsV1") or {}, dict)
         ):
             raise ValueError("an entry of managedFields is malformed")
-        found[identity(entry)] = {**entry, "fieldsV1": entry.get("fieldsV1") or {}}
-    return found
+        managers[manager_id(entry)] = {**entry, "fieldsV1": entry.get("fieldsV1") or {}}
+    return managers
 
 
-def sent_entries(listed: list[Entry]) -> Managers:
-    """Return entries that a client wrote itself. Raises `ValueError`."""
+def parse_client_entries(entries: list[ManagedEntry]) -> Managers:
+    """Index and normalize `managedFields` that a client set itself. Raises `ValueError`."""
     return {
-        name: {**entry, "fieldsV1": canonical(entry["fieldsV1"])}
-        for name, entry in read_entries(listed).items()
+        name: {**entry, "fieldsV1": canonicalize(entry["fieldsV1"])}
+        for name, entry in index_entries(entries).items()
     }
 
 
-def listed_entries(managers: Managers) -> list[Entry]:
-    """Return entries in their usual order."""
+def sorted_entries(managers: Managers) -> list[ManagedEntry]:
+    """Return the entries in the order in which Kubernetes stores them."""
     return sorted(
         managers.values(),
         key=lambda entry: (
@@ -98,15 +105,15 @@ def listed_entries(managers: Managers) -> list[Entry]:
     )
 
 
-def merge_oldest(managers: Managers) -> None:
-    """Merge the oldest updates of each API version while there are too many."""
+def cap_update_entries(managers: Managers) -> None:
+    """Merge the oldest `Update` entries into `ancient-changes`, like `capManagersManager`."""
     updates = [name for name, entry in managers.items() if entry["operation"] == UPDATE]
     extra = len(updates) - _UPDATES_MAX
     if extra <= 0:
         return
     updates.sort(key=lambda name: (managers[name].get("time") or "", name))
-    first: dict[str, Identity] = {}
-    merged: dict[Identity, list[Fields]] = {}
+    first: dict[str, ManagerId] = {}
+    merged: dict[ManagerId, list[FieldSet]] = {}
     for name in updates:
         entry = managers[name]
         version = entry["apiVersion"]
@@ -133,103 +140,99 @@ def merge_oldest(managers: Managers) -> None:
         managers[bucket]["fieldsV1"] = union_all(reversed(sets))
 
 
-# MERGED Records which client set the fields of an object by a create, an update or a patch.
-# MERGED
-# MERGED The client gets the fields that it added or modified, and all others lose them. An object without
-# MERGED entries stays without them until it is applied.
-
-_SECTIONS_MAX: Final = 128
-
-
-def record_create(item: Object, kind: ObjectType, writer: Writer) -> None:
-    """Set the entries of a new object."""
+def record_create(item: Object, object_type: ObjectType, writer: FieldWriter) -> None:
+    """Set `managedFields` of a new object."""
     metadata = item["metadata"]
     metadata.pop("managedFields", None)
-    if fields := _created_fields(managed_part(item), kind, writer.ignored):
+    if fields := _created_fields(strip_unmanaged(item), object_type, writer.ignored):
         metadata["managedFields"] = [writer.entry(UPDATE, fields)]
 
 
-def _created_fields(part: Object, kind: ObjectType, ignored: Fields) -> Fields:
-    """Return the fields of a new object."""
-    is_generated = "generateName" in part["metadata"]
-    found: Fields = {}
-    for name, value in part.items():
-        found |= _section_fields(name, value, kind, is_generated=is_generated)
-    return without(found, ignored)
+def _created_fields(item: Object, object_type: ObjectType, ignored: FieldSet) -> FieldSet:
+    """Return the field set of a new object."""
+    is_generated = "generateName" in item["metadata"]
+    fields: FieldSet = {}
+    for name, value in item.items():
+        fields |= _section_fields(name, value, object_type, is_generated=is_generated)
+    return recursive_difference(fields, ignored)
 
 
-def _section_fields(name: str, value: Any, kind: ObjectType, *, is_generated: bool) -> Fields:  # noqa: ANN401
-    """Return the fields in the metadata, the spec or another section of a new object.
+def _section_fields(
+    name: str, value: JsonValue, object_type: ObjectType, *, is_generated: bool
+) -> FieldSet:
+    """Return the field set of one top-level field, such as `spec`, of a new object.
 
-    Objects with generated names often have the same ones, such as the pods of a ReplicaSet.
+    It is cached for objects with `generateName`, such as the identical pods of a ReplicaSet.
     """
     digest = b""
     if is_generated:
         digest = blake2b(msgspec.json.encode((name, value)), digest_size=16).digest()
-        if (known := kind.sections.get(digest)) is not None:
-            return known
-    empty = {name: kind.empty_part[name]} if name in kind.empty_part else {}
-    fields = compare(empty, {name: value}, kind.shape).written
+        if (cached := object_type.sections.get(digest)) is not None:
+            return cached
+    empty = {name: object_type.empty_part[name]} if name in object_type.empty_part else {}
+    fields = compare(empty, {name: value}, object_type.shape).written
     if digest:
-        if len(kind.sections) >= _SECTIONS_MAX:
-            kind.sections.clear()
-        kind.sections[digest] = fields
+        if len(object_type.sections) >= _SECTIONS_MAX:
+            object_type.sections.clear()
+        object_type.sections[digest] = fields
     return fields
 
 
-def record_update(item: Object, before: Object, kind: ObjectType, writer: Writer) -> None:
-    """Set the entries of an object that was changed."""
-    metadata, listed = item["metadata"], before["metadata"].get("managedFields")
+def record_update(item: Object, old: Object, object_type: ObjectType, writer: FieldWriter) -> None:
+    """Update `managedFields` of a changed object."""
+    metadata, old_entries = item["metadata"], old["metadata"].get("managedFields")
     sent = metadata.pop("managedFields", None)
     managers = None
-    if sent != listed and not writer.subresource:
-        managers = _chosen(sent)
-    if managers is None and not listed:
+    if sent != old_entries and not writer.subresource:
+        managers = _client_managers(sent)
+    if managers is None and not old_entries:
         return
-    changes = compare(managed_part(before), managed_part(item), kind.shape).without(writer.ignored)
-    if managers is None and not any(changes):
-        metadata["managedFields"] = listed
+    diff = compare(strip_unmanaged(old), strip_unmanaged(item), object_type.shape).without(
+        writer.ignored
+    )
+    if managers is None and not any(diff):
+        metadata["managedFields"] = old_entries
         return
-    managers = read_entries(listed) if managers is None else managers
+    managers = index_entries(old_entries) if managers is None else managers
     if managers:
-        take(managers, changes, writer)
-        merge_oldest(managers)
+        _take_ownership(managers, diff, writer)
+        cap_update_entries(managers)
     if managers:
-        metadata["managedFields"] = listed_entries(managers)
+        metadata["managedFields"] = sorted_entries(managers)
 
 
-def _chosen(sent: list[Entry] | None) -> Managers | None:
-    """Return the entries that a client set itself; None if it did not, or they are malformed.
+def _client_managers(sent: list[ManagedEntry] | None) -> Managers | None:
+    """Return the `managedFields` that a client set itself; None if it set none or malformed ones.
 
-    An empty list, or one with an empty entry, removes all.
+    An empty list, or a list with one empty entry, clears them.
     """
     if sent in ([], [{}]):
         return {}
     try:
-        return sent_entries(sent) if sent else None
+        return parse_client_entries(sent) if sent else None
     except ValueError:
         return None
 
 
-def take(managers: Managers, changes: Changes, writer: Writer) -> None:
-    """Give changed fields to the client of an update."""
-    written = changes.written
-    release(managers, changes)
+def _take_ownership(managers: Managers, diff: FieldDiff, writer: FieldWriter) -> None:
+    """Make the writer of an update the owner of the fields that it changed."""
+    written = diff.written
+    release_fields(managers, diff)
     if written:
         entry = writer.entry(UPDATE, written)
-        name = identity(entry)
+        name = manager_id(entry)
         if previous := managers.get(name):
             entry["fieldsV1"] = union(written, previous["fieldsV1"])
         managers[name] = entry
 
 
-def release(managers: Managers, changes: Changes, kept: Any = None) -> None:  # noqa: ANN401
-    """Take changed fields from all managers but one."""
-    written = changes.written
+def release_fields(managers: Managers, diff: FieldDiff, kept: JsonValue = None) -> None:
+    """Remove the changed fields from every manager except `kept`."""
+    written = diff.written
     for name, entry in list(managers.items()):
         if name == kept:
             continue
-        fields = difference(difference(entry["fieldsV1"], written), changes.removed)
+        fields = difference(difference(entry["fieldsV1"], written), diff.removed)
         if not fields:
             del managers[name]
         elif fields != entry["fieldsV1"]:

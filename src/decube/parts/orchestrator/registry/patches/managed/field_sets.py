@@ -1,7 +1,7 @@
-"""Sets of fields, in the form `fieldsV1` of `metadata.managedFields`.
+"""Sets of field paths in the `FieldsV1` format of `managedFields`, like `fieldpath.Set`.
 
-A set is a tree of steps: `f:` with the name of a field, `k:` with the keys of a list's item, `v:`
-with an item of a list of plain values. A path is in the set if its node is empty or has a `.`:
+A set is a tree of path elements, called steps here: `f:` with a field name, `k:` with the keys of a
+list item, `v:` with the value of a set item. A path is a member if its node is empty or has `.`:
 
     {"f:spec": {"f:replicas": {}}}                       .spec.replicas
     {"f:labels": {".": {}, "f:a": {}}}                   .labels and .labels.a
@@ -23,151 +23,157 @@ from decube.kit.json_documents import decode_json
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-Fields = dict[str, Any]
+FieldSet = dict[str, Any]
 SELF: Final = "."
-MEMBER: Final[Fields] = {}
-"""The node of a path that is in the set, without others below it."""
-_OPENED: Final[Fields] = {SELF: MEMBER}
+MEMBER: Final[FieldSet] = {}
+"""A leaf: the node of a member that has no members below it."""
+_EXPLICIT_MEMBER: Final[FieldSet] = {SELF: MEMBER}
 _DEPTH_MAX: Final = 100
 _TO_ESCAPE: Final = re.compile("[<>&\u2028\u2029]")
 _ESCAPED: Final = str.maketrans({mark: f"\\u{ord(mark):04x}" for mark in "<>&\u2028\u2029"})
 
 
-def union(one: Fields, other: Fields) -> Fields:
-    """Return the paths that are in any of two sets."""
-    found = dict(one)
-    for step, node in other.items():
-        mine = found.get(step)
-        if mine is None:
-            found[step] = node
-        elif mine != node:
-            found[step] = union(mine or _OPENED, node or _OPENED)
-    return found
+def union(left: FieldSet, right: FieldSet) -> FieldSet:
+    """Return the paths that are in either set."""
+    result = dict(left)
+    for step, node in right.items():
+        left_node = result.get(step)
+        if left_node is None:
+            result[step] = node
+        elif left_node != node:
+            result[step] = union(left_node or _EXPLICIT_MEMBER, node or _EXPLICIT_MEMBER)
+    return result
 
 
-def union_all(sets: Iterable[Fields]) -> Fields:
-    """Return the paths that are in any set. Repeated calls of `union` would take quadratic time."""
-    nodes_at: dict[str, list[Fields]] = {}
+def union_all(sets: Iterable[FieldSet]) -> FieldSet:
+    """Return the union of many sets in linear time."""
+    nodes_at: dict[str, list[FieldSet]] = {}
     for fields in sets:
         for step, node in fields.items():
             nodes_at.setdefault(step, []).append(node)
     return {
-        step: union_all(node or _OPENED for node in nodes)
+        step: union_all(node or _EXPLICIT_MEMBER for node in nodes)
         if len(nodes) > 1 and any(nodes)
         else nodes[0]
         for step, nodes in nodes_at.items()
     }
 
 
-def difference(one: Fields, other: Fields) -> Fields:
-    """Return the paths that are only in the first set. Those below a removed path stay."""
-    found = {}
-    for step, node in one.items():
-        theirs = other.get(step)
-        if theirs is None:
-            found[step] = node
-        elif theirs != node and (rest := difference(node or _OPENED, theirs or _OPENED)):
-            found[step] = _closed(rest)
-    return found
+def difference(left: FieldSet, right: FieldSet) -> FieldSet:
+    """Return the paths of `left` that are not in `right`. Descendants of a removed path stay."""
+    result = {}
+    for step, node in left.items():
+        right_node = right.get(step)
+        if right_node is None:
+            result[step] = node
+        elif right_node != node and (
+            rest := difference(node or _EXPLICIT_MEMBER, right_node or _EXPLICIT_MEMBER)
+        ):
+            result[step] = _normalize_leaf(rest)
+    return result
 
 
-def intersection(one: Fields, other: Fields) -> Fields:
+def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
     """Return the paths that are in both sets."""
-    found = {}
-    for step, node in one.items():
-        theirs = other.get(step)
-        if theirs == node:
-            found[step] = node
-        elif theirs is not None and (both := intersection(node or _OPENED, theirs or _OPENED)):
-            found[step] = _closed(both)
-    return found
+    result = {}
+    for step, node in left.items():
+        right_node = right.get(step)
+        if right_node == node:
+            result[step] = node
+        elif right_node is not None and (
+            both := intersection(node or _EXPLICIT_MEMBER, right_node or _EXPLICIT_MEMBER)
+        ):
+            result[step] = _normalize_leaf(both)
+    return result
 
 
-def without(one: Fields, roots: Fields) -> Fields:
-    """Return the paths of a set that are neither in another one nor below its paths."""
-    found = {}
-    for step, node in one.items():
-        theirs = roots.get(step)
-        if theirs is None:
-            found[step] = node
-        elif not is_member(theirs) and (rest := without(node or _OPENED, theirs)):
-            found[step] = _closed(rest)
-    return found
+def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
+    """Return a set without the paths in `roots` and all their descendants."""
+    result = {}
+    for step, node in fields.items():
+        root = roots.get(step)
+        if root is None:
+            result[step] = node
+        elif not is_member(root) and (rest := recursive_difference(node or _EXPLICIT_MEMBER, root)):
+            result[step] = _normalize_leaf(rest)
+    return result
 
 
-def is_member(node: Fields) -> bool:
-    """Return whether the path of a node is in the set."""
+def is_member(node: FieldSet) -> bool:
+    """Return whether a node's own path is in the set."""
     return not node or SELF in node
 
 
-def _closed(node: Fields) -> Fields:
-    return MEMBER if node == _OPENED else node
+def _normalize_leaf(node: FieldSet) -> FieldSet:
+    return MEMBER if node == _EXPLICIT_MEMBER else node
 
 
 def as_json(value: object) -> str:
-    """Return a value as Go writes it."""
+    """Encode a value as Go's `encoding/json` does: with sorted keys and HTML escapes."""
     text = msgspec.json.encode(value, order="sorted").decode()
     return text.translate(_ESCAPED) if _TO_ESCAPE.search(text) else text
 
 
-def step_of(start: str, value: object) -> str:
-    """Return the step to a list's item."""
-    return f"{start}:{as_json(value)}"
+def step_of(prefix: str, value: object) -> str:
+    """Return the path element for a list item: `k:` with its keys, or `v:` with its value."""
+    return f"{prefix}:{as_json(value)}"
 
 
-def canonical(fields: Fields, depth: int = 0) -> Fields:
-    """Return a set that a client sent in the usual form. Raises `ValueError`."""
+def canonicalize(fields: FieldSet, depth: int = 0) -> FieldSet:
+    """Normalize a `fieldsV1` that a client sent. Raises `ValueError` if it is malformed."""
     if depth > _DEPTH_MAX:
         raise ValueError("the set is nested too deeply")
-    found: Fields = {}
+    result: FieldSet = {}
     for step, node in fields.items():
         if not isinstance(node, dict):
-            raise ValueError(f"{step} has no set")  # noqa: TRY004 - one error for all faults
-        found[step if step == SELF else _canonical_step(step)] = _closed(canonical(node, depth + 1))
-    return found
+            raise ValueError(f"{step} has no set")  # noqa: TRY004 - callers catch one type of error
+        result[step if step == SELF else _canonical_step(step)] = _normalize_leaf(
+            canonicalize(node, depth + 1)
+        )
+    return result
 
 
 def _canonical_step(step: str) -> str:
-    start, colon, text = step.partition(":")
-    if start == "f" and colon:
+    prefix, colon, text = step.partition(":")
+    if prefix == "f" and colon:
         return step
-    value = decode_json(text.encode())[0] if start in ("k", "v", "i") else None
-    if value is None or (start == "k") is not isinstance(value, dict):
+    value = decode_json(text.encode())[0] if prefix in ("k", "v", "i") else None
+    if value is None or (prefix == "k") is not isinstance(value, dict):
         raise ValueError(f"{step} is not a step to a field")
-    return step_of(start, value)
+    return step_of(prefix, value)
 
 
-def paths(fields: Fields, start: str = "") -> Iterator[str]:
-    """Yield the paths of a set as messages show them: `.spec.containers[name="a"].image`."""
-    start = abridged(start)
-    steps = sorted((step for step in fields if step != SELF), key=_order)
+def format_paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
+    """Yield the paths of a set as messages print them: `.spec.containers[name="a"].image`."""
+    prefix = abridged(prefix)
+    steps = sorted((step for step in fields if step != SELF), key=_sort_key)
     for step in steps:
         if is_member(fields[step]):
-            yield f"{start}{_shown(step)}"
+            yield f"{prefix}{_format_step(step)}"
     for step in steps:
-        yield from paths(fields[step], f"{start}{_shown(step)}")
+        yield from format_paths(fields[step], f"{prefix}{_format_step(step)}")
 
 
-def _order(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
-    """Return the key to sort steps: fields by their names, items by their keys."""
-    start, _, text = step.partition(":")
-    if start == "f":
-        return start, [(text, False, 0)]
+def _sort_key(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
+    """Return the sort key of a path element: fields by name, list items by their keys."""
+    prefix, _, text = step.partition(":")
+    if prefix == "f":
+        return prefix, [(text, False, 0)]
     value = json.loads(text)
     keys = value.items() if isinstance(value, dict) else [("", value)]
-    return start, [
+    return prefix, [
         (name, False, item) if isinstance(item, int | float) else (name, True, str(item))
         for name, item in keys
     ]
 
 
-def _shown(step: str) -> str:
-    start, _, text = step.partition(":")
-    if start == "f":
+def _format_step(step: str) -> str:
+    prefix, _, text = step.partition(":")
+    if prefix == "f":
         return f".{text}"
-    if start == "v":
+    if prefix == "v":
         return f"[={json.dumps(json.loads(text), ensure_ascii=False)}]"
-    if start == "i":
+    if prefix == "i":
         return f"[{text}]"
     keys = json.loads(text).items()
     return f"[{','.join(f'{k}={json.dumps(v, ensure_ascii=False)}' for k, v in keys)}]"

@@ -1,7 +1,7 @@
-"""Which parts of a value can have managers of their own.
+"""The merge topology of types, like `schema.Atom` in structured-merge-diff.
 
-The fields of structs and the entries of maps can, and the items of lists with keys. A plain value,
-and everything that the schema calls atomic, belongs to one manager as a whole.
+Struct fields, map entries and the items of associative lists can each have their own field manager.
+A scalar, and any value that the schema declares atomic, is owned as a whole.
 """
 
 from __future__ import annotations
@@ -16,20 +16,22 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import step_o
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from decube.parts.orchestrator.model.metadata import JsonValue
+
 _ATOMIC: Final = "atomic"
 _GRANULAR: Final = "granular"
 _SET: Final = "set"
 _STEPS_MAX: Final = 4096
-_KEY_MAX: Final = 256
+_CACHED_KEY_LENGTH_MAX: Final = 256
 # The only keys with a default. Clients leave them out.
 _KEY_DEFAULTS: Final = {"protocol": "TCP"}
 
 
 class Shape:
-    """The shape of a value.
+    """How server-side apply divides a value among field managers.
 
-    `items` is that of the entries of a map or list. `keys` names the fields that tell the items of
-    a list apart, with their defaults; it is empty if the items are plain values.
+    `items` is the shape of a map's values or a list's items. `keys` maps the key fields of an
+    associative list to their defaults; it is empty for a set of scalars, and None for other values.
     """
 
     def __init__(
@@ -38,74 +40,76 @@ class Shape:
         items: Shape | None = None,
         keys: Mapping[str, Any] | None = None,
         *,
-        is_whole: bool = False,
+        is_atomic: bool = False,
     ) -> None:
         self._make_fields = fields
         self.items = items
         self.keys = keys
-        self.is_whole = is_whole
-        """Whether the value has one manager."""
+        self.is_atomic = is_atomic
 
     @cached_property
     def fields(self) -> Mapping[str, Shape]:
-        """The named fields. They are made at the first use, because a type can contain itself."""
+        """The shapes of a struct's fields, built lazily because types can be recursive."""
         return self._make_fields()
 
     @cached_property
     def steps(self) -> Mapping[str, str]:
-        """The steps to the named fields."""
+        """The path element `f:NAME` of each field."""
         return {name: f"f:{name}" for name in self.fields}
 
-    def step(self, item: Any) -> str:  # noqa: ANN401 - any JSON
-        """Return the step from a list to its item."""
+    def step(self, item: JsonValue) -> str:
+        """Return the path element that identifies an item of this list."""
         if not self.keys or not isinstance(item, dict):
             return step_of("v", item)
         names = tuple(self.keys)
         values = [item.get(name, default) for name, default in self.keys.items()]
         for value in values:
-            # A client can send a map or a list as a key, and the cache must not keep long texts.
-            if isinstance(value, dict | list) or (type(value) is str and len(value) > _KEY_MAX):
+            # A client can send a map or a list as a key, and the cache must not keep long strings.
+            if isinstance(value, dict | list) or (
+                type(value) is str and len(value) > _CACHED_KEY_LENGTH_MAX
+            ):
                 return _keyed_step.__wrapped__(names, *values)
         return _keyed_step(names, *values)
 
 
 @lru_cache(_STEPS_MAX, typed=True)
 def _keyed_step(names: tuple[str, ...], *values: object) -> str:
-    """Return the step to an item. Most objects of a kind have items with the same keys."""
-    found = zip(names, values, strict=True)
-    return step_of("k", {name: value for name, value in found if value is not None})
+    """Return the `k:` element for key values. It is cached: most objects repeat the same keys."""
+    keys = zip(names, values, strict=True)
+    return step_of("k", {name: value for name, value in keys if value is not None})
 
 
-WHOLE: Final = Shape(is_whole=True)
-ANY: Final = Shape()
-"""A value without a schema: its maps are divided, its lists are not."""
-ANY.items = ANY
+ATOMIC: Final = Shape(is_atomic=True)
+SCHEMALESS: Final = Shape()
+"""The shape of a value without a schema: maps are granular, and lists atomic."""
+SCHEMALESS.items = SCHEMALESS
 
 
 @cache
-def shape_of(kind: str, relation: str = "") -> Shape:
-    """Return the shape of a type of the schema. `relation` is the `list_keys` of its field."""
-    if kind.startswith("[]"):
-        if relation in ("", _ATOMIC):
-            return WHOLE
-        struct = kind[2:]
-        keys = {} if relation == _SET else _keys(struct, relation.split(","))
+def shape_of(type_name: str, list_keys: str = "") -> Shape:
+    """Return the shape of a built-in type, for a field with these `list_keys`."""
+    if type_name.startswith("[]"):
+        if list_keys in ("", _ATOMIC):
+            return ATOMIC
+        struct = type_name[2:]
+        keys = {} if list_keys == _SET else _key_defaults(struct, list_keys.split(","))
         return Shape(items=shape_of(struct), keys=keys)
-    if relation == _ATOMIC or (relation != _GRANULAR and is_atomic(kind)):
-        return WHOLE
-    if kind.startswith("map "):
-        return Shape(items=shape_of(kind[4:]))
-    if "/" not in kind:
-        return ANY if kind == "raw" else WHOLE
+    if list_keys == _ATOMIC or (list_keys != _GRANULAR and is_atomic(type_name)):
+        return ATOMIC
+    if type_name.startswith("map "):
+        return Shape(items=shape_of(type_name[4:]))
+    if "/" not in type_name:
+        return SCHEMALESS if type_name == "raw" else ATOMIC
     return Shape(
         lambda: {
-            name: shape_of(field.type, field.list_keys) for name, field in fields_of(kind).items()
+            name: shape_of(field.type, field.list_keys)
+            for name, field in fields_of(type_name).items()
         }
     )
 
 
-def _keys(struct: str, names: list[str]) -> dict[str, Any]:
-    """Return the keys of a list, sorted, with what they are in an item without them."""
+def _key_defaults(struct: str, names: list[str]) -> dict[str, Any]:
+    """Return a list's key fields in sorted order, each with its value in an item that omits it."""
     fields = fields_of(struct)
     return {
         name: _KEY_DEFAULTS.get(

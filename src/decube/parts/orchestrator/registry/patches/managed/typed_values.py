@@ -1,4 +1,4 @@
-"""Finds the fields that a change of an object adds, modifies and removes."""
+"""Compares, merges and prunes values by their `Shape`, like `typed.TypedValue`."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from decube.kit.document_limits import abridged
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     MEMBER,
     SELF,
-    Fields,
+    FieldSet,
     difference,
+    format_paths,
     is_member,
-    paths,
+    recursive_difference,
     union,
-    without,
 )
-from decube.parts.orchestrator.registry.patches.managed.shapes import ANY, Shape
+from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS, Shape
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
 
 _UNMANAGED: Final = frozenset({"apiVersion", "kind"})
 _UNMANAGED_METADATA: Final = frozenset(
@@ -37,292 +37,300 @@ _UNMANAGED_METADATA: Final = frozenset(
         "resourceVersion",
     }
 )
-_UNMANAGED_FIELDS: Final[Fields] = {
+_UNMANAGED_FIELDS: Final[FieldSet] = {
     **{f"f:{name}": MEMBER for name in _UNMANAGED},
     "f:metadata": {SELF: MEMBER, **{f"f:{name}": MEMBER for name in _UNMANAGED_METADATA}},
 }
 
 
-class Changes(NamedTuple):
-    """The fields that differ between two objects."""
+class FieldDiff(NamedTuple):
+    """The fields that differ between two objects, like `typed.Comparison`."""
 
-    removed: Fields
-    modified: Fields
-    added: Fields
+    removed: FieldSet
+    modified: FieldSet
+    added: FieldSet
 
     @property
-    def written(self) -> Fields:
-        """The fields that have a new value."""
+    def written(self) -> FieldSet:
+        """The fields that were added or modified."""
         return union(self.modified, self.added) if self.modified else self.added
 
-    def without(self, ignored: Fields) -> Changes:
-        """Return the changes except those of some fields and all below."""
-        return Changes(*(without(fields, ignored) for fields in self))
+    def without(self, ignored: FieldSet) -> FieldDiff:
+        """Return the difference without the `ignored` fields and their descendants."""
+        return FieldDiff(*(recursive_difference(fields, ignored) for fields in self))
 
 
 class ObjectType:
-    """The type of an object: its shape, and an object that has only what is never omitted.
+    """The shape of a kind, and its zero value with the fields that are never omitted.
 
-    `sections` remembers the fields in sections of new objects, by a digest of these.
+    `sections` caches the field sets of top-level fields of new objects, by a digest of their value.
     """
 
     def __init__(self, shape: Shape, empty: Object) -> None:
         self.shape = shape
         self.empty = empty
-        self.empty_part = managed_part(empty)
-        self.sections: dict[bytes, Fields] = {}
+        self.empty_part = strip_unmanaged(empty)
+        self.sections: dict[bytes, FieldSet] = {}
 
 
-def managed_part(item: Object) -> Object:
-    """Return an object without the fields that never have a manager."""
-    found = {name: value for name, value in item.items() if name not in _UNMANAGED}
-    metadata = found.get("metadata") or {}
-    found["metadata"] = {
+def strip_unmanaged(item: Object) -> Object:
+    """Return an object without the fields that no manager owns, such as `metadata.uid`."""
+    stripped = {name: value for name, value in item.items() if name not in _UNMANAGED}
+    metadata = stripped.get("metadata") or {}
+    stripped["metadata"] = {
         name: value for name, value in metadata.items() if name not in _UNMANAGED_METADATA
     }
-    return found
+    return stripped
 
 
-def without_unmanaged(fields: Fields) -> Fields:
-    """Return a set without the fields that never have a manager."""
+def without_unmanaged(fields: FieldSet) -> FieldSet:
+    """Return a field set without the fields that no manager owns."""
     return difference(fields, _UNMANAGED_FIELDS)
 
 
-def compare(before: Object, after: Object, shape: Shape) -> Changes:
-    """Return how two objects, or two maps of them, differ."""
-    changes = Changes({}, {}, {})
-    for name, value in after.items():
-        if name not in before:
-            changes.added[f"f:{name}"] = everything(value, _child(shape, name))
-        elif (old := before[name]) != value:
-            _compare_values(old, value, _child(shape, name), changes, f"f:{name}")
-    for name, value in before.items():
-        if name not in after:
-            changes.removed[f"f:{name}"] = everything(value, _child(shape, name))
-    return changes
+def compare(old_map: Object, new_map: Object, shape: Shape) -> FieldDiff:
+    """Return the fields that differ between two objects or maps."""
+    diff = FieldDiff({}, {}, {})
+    for name, value in new_map.items():
+        if name not in old_map:
+            diff.added[f"f:{name}"] = all_fields(value, _child(shape, name))
+        elif (old := old_map[name]) != value:
+            _compare_values(old, value, _child(shape, name), diff, f"f:{name}")
+    for name, value in old_map.items():
+        if name not in new_map:
+            diff.removed[f"f:{name}"] = all_fields(value, _child(shape, name))
+    return diff
 
 
 def _child(shape: Shape, name: str) -> Shape:
-    return shape.fields.get(name) or shape.items or ANY
+    return shape.fields.get(name) or shape.items or SCHEMALESS
 
 
-def _compare_values(old: Any, new: Any, shape: Shape, changes: Changes, step: str) -> None:  # noqa: ANN401
-    """Add the differences of two unequal values. `null` is like an empty map or list."""
-    kinds = {type(value) for value in (old, new) if value is not None}
-    if shape.is_whole or kinds not in ({dict}, {list}) or not (old or new):
-        changes.modified[step] = MEMBER
+def _compare_values(
+    old: JsonValue, new: JsonValue, shape: Shape, diff: FieldDiff, step: str
+) -> None:
+    """Add the differences between two unequal values. `null` counts as an empty map or list."""
+    types = {type(value) for value in (old, new) if value is not None}
+    if shape.is_atomic or types not in ({dict}, {list}) or not (old or new):
+        diff.modified[step] = MEMBER
         return
-    if kinds == {dict}:
-        inner = compare(old or {}, new or {}, shape)
+    if types == {dict}:
+        child_diff = compare(old or {}, new or {}, shape)
     elif shape.keys is None:
-        changes.modified[step] = MEMBER
+        diff.modified[step] = MEMBER
         return
     else:
-        inner = _compare_lists(old or [], new or [], shape)
-    for fields, found in zip(changes, inner, strict=True):
-        if found:
-            fields[step] = found
+        child_diff = _compare_lists(old or [], new or [], shape)
+    for fields, child_fields in zip(diff, child_diff, strict=True):
+        if child_fields:
+            fields[step] = child_fields
 
 
-def _compare_lists(old: list[Any], new: list[Any], shape: Shape) -> Changes:
-    """Compare items with the same keys. Items that have the same keys twice belong together."""
-    changes, items = Changes({}, {}, {}), shape.items or ANY
-    before, after = _by_step(old, shape), _by_step(new, shape)
-    for step in before | after:
-        olds, news = before.get(step, []), after.get(step, [])
-        if olds == news:
+def _compare_lists(old: list[Any], new: list[Any], shape: Shape) -> FieldDiff:
+    """Compare associative lists item by item. Items with a duplicate key are treated as one."""
+    diff, items = FieldDiff({}, {}, {}), shape.items or SCHEMALESS
+    old_by_key, new_by_key = _by_step(old, shape), _by_step(new, shape)
+    for step in old_by_key | new_by_key:
+        old_items, new_items = old_by_key.get(step, []), new_by_key.get(step, [])
+        if old_items == new_items:
             continue
-        if len(olds) > 1 and len(news) > 1:
-            changes.modified[step] = MEMBER
-        elif len(olds) == 1 and len(news) == 1:
-            _compare_values(olds[0], news[0], items, changes, step)
+        if len(old_items) > 1 and len(new_items) > 1:
+            diff.modified[step] = MEMBER
+        elif len(old_items) == 1 and len(new_items) == 1:
+            _compare_values(old_items[0], new_items[0], items, diff, step)
         else:
-            if olds:
-                changes.removed[step] = everything(olds[0], items) if len(olds) == 1 else MEMBER
-            if news:
-                changes.added[step] = everything(news[0], items) if len(news) == 1 else MEMBER
-    return changes
+            if old_items:
+                diff.removed[step] = (
+                    all_fields(old_items[0], items) if len(old_items) == 1 else MEMBER
+                )
+            if new_items:
+                diff.added[step] = (
+                    all_fields(new_items[0], items) if len(new_items) == 1 else MEMBER
+                )
+    return diff
 
 
 def _by_step(items: Iterable[Any], shape: Shape) -> dict[str, list[Any]]:
-    found: dict[str, list[Any]] = {}
+    by_step: dict[str, list[Any]] = {}
     for item in items:
-        found.setdefault(shape.step(item), []).append(item)
-    return found
+        by_step.setdefault(shape.step(item), []).append(item)
+    return by_step
 
 
-def everything(value: Any, shape: Shape) -> Fields:  # noqa: ANN401 - any JSON
-    """Return the node of a value that is new, with all its parts."""
-    if not value or shape.is_whole:
+def all_fields(value: JsonValue, shape: Shape) -> FieldSet:
+    """Return the field set of a value with all its descendants."""
+    if not value or shape.is_atomic:
         return MEMBER
     node = {SELF: MEMBER}
     if type(value) is dict:
-        fields, steps, items = shape.fields, shape.steps, shape.items or ANY
+        fields, steps, items = shape.fields, shape.steps, shape.items or SCHEMALESS
         for name, item in value.items():
-            # Each new object passes here, so plain values take the short way.
-            is_plain = type(item) is not dict and type(item) is not list
-            inner = MEMBER if is_plain else everything(item, fields.get(name, items))
-            node[steps.get(name) or f"f:{name}"] = inner
+            # This runs for every new object, so scalars skip the recursion.
+            is_scalar = type(item) is not dict and type(item) is not list
+            child_node = MEMBER if is_scalar else all_fields(item, fields.get(name, items))
+            node[steps.get(name) or f"f:{name}"] = child_node
         return node
     if type(value) is not list or shape.keys is None:
         return MEMBER
     for item in value:
         step = shape.step(item)
-        node[step] = MEMBER if step in node else everything(item, shape.items or ANY)
+        node[step] = MEMBER if step in node else all_fields(item, shape.items or SCHEMALESS)
     return node
 
 
-# MERGED Reads which fields a client applies.
+class FieldCollector:
+    """Collects the field set of a configuration, like `ToFieldSet`, and its schema `errors`.
 
-
-class Mentioned:
-    """Collects the fields that an object mentions, and in `faults` why it does not have its type.
-
-    Structs are only in the set if they are empty. Entries of maps and items of lists always are.
+    A struct is a member only if it is empty. Map entries and list items always are.
     """
 
     def __init__(self) -> None:
-        self.faults: list[str] = []
+        self.errors: list[str] = []
 
-    def read(self, value: Any, shape: Shape, path: str = "") -> Fields:  # noqa: ANN401 - any JSON
-        """Return the fields in a value."""
-        if shape.is_whole or not value:
+    def read(self, value: JsonValue, shape: Shape, path: str = "") -> FieldSet:
+        """Return the field set of a value."""
+        if shape.is_atomic or not value:
             return {}
         path = abridged(path)
         if isinstance(value, dict):
             return self._read_map(value, shape, path)
         return self._read_list(value, shape, path) if isinstance(value, list) else {}
 
-    def _read_map(self, value: dict[str, Any], shape: Shape, path: str) -> Fields:
-        found: Fields = {}
+    def _read_map(self, value: dict[str, Any], shape: Shape, path: str) -> FieldSet:
+        fields: FieldSet = {}
         for name, item in value.items():
-            field, place = shape.fields.get(name), f"{path}.{name}"
+            field, child_path = shape.fields.get(name), f"{path}.{name}"
             if field is None and shape.items is None:
-                self.faults.append(f"{place}: field not declared in schema")
+                self.errors.append(f"{child_path}: field not declared in schema")
                 break
-            child = field or shape.items or ANY
-            inner = self.read(item, child, place)
-            if inner:
-                found[f"f:{name}"] = inner if field else {SELF: MEMBER, **inner}
-            elif field is None or not _is_divided(item, child):
-                found[f"f:{name}"] = MEMBER
-        return found
+            child = field or shape.items or SCHEMALESS
+            child_fields = self.read(item, child, child_path)
+            if child_fields:
+                fields[f"f:{name}"] = child_fields if field else {SELF: MEMBER, **child_fields}
+            elif field is None or not _is_granular(item, child):
+                fields[f"f:{name}"] = MEMBER
+        return fields
 
-    def _read_list(self, value: list[Any], shape: Shape, path: str) -> Fields:
-        found: Fields = {}
+    def _read_list(self, value: list[Any], shape: Shape, path: str) -> FieldSet:
+        fields: FieldSet = {}
         for item in value if shape.keys is not None else ():
             step = shape.step(item)
-            key = next(paths({step: MEMBER}))
-            if step in found:
-                self.faults.append(f"{path}: duplicate entries for key {key}")
-            inner = {} if step in found else self.read(item, shape.items or ANY, f"{path}{key}")
-            found[step] = {SELF: MEMBER, **inner} if inner else MEMBER
-        return found
+            key = next(format_paths({step: MEMBER}))
+            if step in fields:
+                self.errors.append(f"{path}: duplicate entries for key {key}")
+            child_fields = (
+                {} if step in fields else self.read(item, shape.items or SCHEMALESS, f"{path}{key}")
+            )
+            fields[step] = {SELF: MEMBER, **child_fields} if child_fields else MEMBER
+        return fields
 
 
-def _is_divided(value: Any, shape: Shape) -> bool:  # noqa: ANN401 - any JSON
-    """Return whether only the parts of a value are in a set."""
-    if shape.is_whole:
+def _is_granular(value: JsonValue, shape: Shape) -> bool:
+    """Return whether a field set contains a value's children instead of the value itself."""
+    if shape.is_atomic:
         return False
     return (
         bool(value) if isinstance(value, dict) else type(value) is list and shape.keys is not None
     )
 
 
-def fields_in(value: Any, shape: Shape) -> Fields:  # noqa: ANN401 - any JSON
-    """Return the fields that an object mentions."""
-    return Mentioned().read(value, shape)
+def fields_in(value: JsonValue, shape: Shape) -> FieldSet:
+    """Return the field set of a value, ignoring schema errors."""
+    return FieldCollector().read(value, shape)
 
 
-def named(fields: Fields, shape: Shape) -> Fields:
-    """Return a set that also has the structs of which it has fields."""
-    found: Fields = {}
+def with_parent_structs(fields: FieldSet, shape: Shape) -> FieldSet:
+    """Add each struct that has a member field to a set, like `EnsureNamedFieldsAreMembers`."""
+    result: FieldSet = {}
     for step, node in fields.items():
         if step == SELF:
-            found[step] = node
+            result[step] = node
             continue
-        start, _, name = step.partition(":")
-        field = shape.fields.get(name) if start == "f" else None
-        inner = named(node, field or shape.items or ANY)
-        found[step] = {SELF: MEMBER, **inner} if inner and field is not None else inner
-    return found
+        prefix, _, name = step.partition(":")
+        field = shape.fields.get(name) if prefix == "f" else None
+        child_fields = with_parent_structs(node, field or shape.items or SCHEMALESS)
+        result[step] = (
+            {SELF: MEMBER, **child_fields} if child_fields and field is not None else child_fields
+        )
+    return result
 
 
-# MERGED Merges what a client applies into an object, and removes fields.
-
-
-def merge(live: Any, config: Any, shape: Shape) -> Any:  # noqa: ANN401 - any JSON
-    """Return a value with all that a client applies. Nothing is removed."""
-    if shape.is_whole or not (live or config):
+def merge(live: JsonValue, config: JsonValue, shape: Shape) -> JsonValue:
+    """Merge an applied configuration into a live value. Nothing is removed."""
+    if shape.is_atomic or not (live or config):
         return config
-    kinds = {type(value) for value in (live, config) if value is not None}
-    if kinds == {dict}:
+    types = {type(value) for value in (live, config) if value is not None}
+    if types == {dict}:
         live, merged = live or {}, dict(live or {})
         for name, item in (config or {}).items():
-            child = shape.fields.get(name) or shape.items or ANY
+            child = shape.fields.get(name) or shape.items or SCHEMALESS
             merged[name] = merge(live[name], item, child) if name in live else item
         return merged
-    if kinds == {list} and shape.keys is not None:
+    if types == {list} and shape.keys is not None:
         return _merge_lists(live or [], config or [], shape)
     return config
 
 
 def _merge_lists(live: list[Any], config: list[Any], shape: Shape) -> list[Any]:
-    """Merge items with the same keys, in the order of the client.
+    """Merge associative lists by key, in the order of the configuration.
 
-    Items that only the object has stay after those that are before them there.
+    An item that only the live list has stays behind its predecessor there.
     """
-    items, merged = shape.items or ANY, []
+    items, merged = shape.items or SCHEMALESS, []
     steps = [shape.step(item) for item in live]
     # Repeated items are not merged with a new one.
     counts = Counter(steps)
-    olds = {step: item for step, item in zip(steps, live, strict=True) if counts[step] == 1}
-    wanted = {shape.step(item): item for item in config}
-    order = list(wanted)
+    live_by_key = {step: item for step, item in zip(steps, live, strict=True) if counts[step] == 1}
+    applied = {shape.step(item): item for item in config}
+    order = list(applied)
     positions = {step: position for position, step in enumerate(order)}
     shared = deque(step for step in order if step in counts)
-    place = at = 0
-    while place < len(live) or at < len(order):
-        step = steps[place] if place < len(live) else None
-        if step is not None and step not in wanted:
-            merged.append(live[place])
-            place += 1
+    live_index = applied_index = 0
+    while live_index < len(live) or applied_index < len(order):
+        step = steps[live_index] if live_index < len(live) else None
+        if step is not None and step not in applied:
+            merged.append(live[live_index])
+            live_index += 1
             continue
-        if at == len(order):
-            place += 1
+        if applied_index == len(order):
+            live_index += 1
             continue
-        name = order[at]
+        name = order[applied_index]
         if step not in (None, name) and shared and shared[0] != step:
-            place += 1
+            live_index += 1
             continue
-        if step is not None and positions[step] <= at:
-            place += 1
-        merged.append(merge(olds[name], wanted[name], items) if name in olds else wanted[name])
-        at += 1
+        if step is not None and positions[step] <= applied_index:
+            live_index += 1
+        merged.append(
+            merge(live_by_key[name], applied[name], items) if name in live_by_key else applied[name]
+        )
+        applied_index += 1
         if shared and shared[0] == name:
             shared.popleft()
     return merged
 
 
-def remove(value: Any, fields: Fields, shape: Shape) -> Any:  # noqa: ANN401 - any JSON
-    """Return a value without some fields; None if nothing is left."""
+def remove_fields(value: JsonValue, fields: FieldSet, shape: Shape) -> JsonValue:
+    """Return a value without the fields in a set, or None if nothing is left."""
     if not isinstance(value, (dict, list)):
         return value
-    if not value or shape.is_whole:
+    if not value or shape.is_atomic:
         return None
     if isinstance(value, dict):
-        children = {name: shape.fields.get(name) or shape.items or ANY for name in value}
+        children = {name: shape.fields.get(name) or shape.items or SCHEMALESS for name in value}
         nodes = {name: fields.get(f"f:{name}") for name in value}
         return {
-            name: item if (node := nodes[name]) is None else remove(item, node, children[name])
+            name: item
+            if (node := nodes[name]) is None
+            else remove_fields(item, node, children[name])
             for name, item in value.items()
             if (node := nodes[name]) is None or not is_member(node)
         } or None
     if shape.keys is None:
         return None
-    found = [(item, fields.get(shape.step(item))) for item in value]
+    with_nodes = [(item, fields.get(shape.step(item))) for item in value]
     return [
-        item if node is None else remove(item, node, shape.items or ANY)
-        for item, node in found
+        item if node is None else remove_fields(item, node, shape.items or SCHEMALESS)
+        for item, node in with_nodes
         if node is None or not is_member(node)
     ] or None
