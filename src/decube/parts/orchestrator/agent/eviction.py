@@ -195,13 +195,13 @@ def exceeded_storage_limit(
 ) -> str:
     """Return the eviction message for a limit that the given byte counts exceed, or ""."""
     for name, limit in _empty_dir_limits(pod).items():
-        if 0 < _bytes(limit) < volumes.get(name, 0):
+        if 0 < _limit_bytes(limit) < volumes.get(name, 0):
             return f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}".'
     limits = _container_limits(pod)
     for name, limit in limits.items():
-        if 0 < _bytes(limit) < containers.get(name, 0):
+        if 0 < _limit_bytes(limit) < containers.get(name, 0):
             return f'Container {name} exceeded its local ephemeral storage limit "{limit}".'
-    total = sum(map(_bytes, limits.values()))
+    total = sum(map(_limit_bytes, limits.values()))
     if 0 < total < sum(containers.values()) + sum(volumes.values()):
         return f"Pod ephemeral local storage usage exceeds the total limit of containers {total}."
     return ""
@@ -218,13 +218,13 @@ def _empty_dir_limits(pod: Pod) -> dict[str, str]:
 
 def _container_limits(pod: Pod) -> dict[str, str]:
     """Return the `ephemeral-storage` limit of each container, "" if it has none."""
-    return {
-        container["name"]: container.get("resources", {})
-        .get("limits", {})
-        .get("ephemeral-storage", "")
-        for container in (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
+    containers = (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
+    limits = {
+        container["name"]: container.get("resources", {}).get("limits", {})
+        for container in containers
     }
+    return {name: quantities.get("ephemeral-storage", "") for name, quantities in limits.items()}
 
 
-def _bytes(limit: str) -> int:
+def _limit_bytes(limit: str) -> int:
     return parse_quantity(str(limit or 0)).value

@@ -73,7 +73,7 @@ class NodeStatusUpdater:
         self,
         api: KubernetesClient,
         runtime: ContainerRuntime,
-        machine: NodeHost,
+        host: NodeHost,
         nodes: SharedInformer[Node],
         clock: Clock,
         *,
@@ -84,7 +84,7 @@ class NodeStatusUpdater:
         self._api = api
         self._nodes = nodes
         self._runtime = runtime
-        self._machine = machine
+        self._host = host
         self._clock = clock
         self._problems = problems
         self._events = events
@@ -98,12 +98,12 @@ class NodeStatusUpdater:
 
     async def register(self) -> None:
         """Create the Node, or update the status of an existing one. Raises `DecubeError`."""
-        machine = self._machine
+        host = self._host
         status = self._status(await self._runtime_problems())
         node: Node = {
             "metadata": {
-                "name": machine.name,
-                "labels": machine.labels(),
+                "name": host.name,
+                "labels": host.labels(),
                 "annotations": {SUPPORTS_LOCAL_VOLUMES: "local"},
             },
             "spec": {},
@@ -117,8 +117,8 @@ class NodeStatusUpdater:
 
     def allocatable(self) -> dict[str, str]:
         """Return `status.allocatable`, including extended resources that others have added."""
-        node = self._nodes.objects.get(("", self._machine.name), {})
-        return {**node.get("status", {}).get("allocatable", {}), **self._machine.allocatable()}
+        node = self._nodes.objects.get(("", self._host.name), {})
+        return {**node.get("status", {}).get("allocatable", {}), **self._host.allocatable()}
 
     async def run(self, ready: Callable[[], None]) -> None:
         """Renew the Lease and report changes until cancelled. Call `ready` on first readiness."""
@@ -153,7 +153,7 @@ class NodeStatusUpdater:
         self._logged = dict(self._problems.messages)
 
     async def _renew_lease(self) -> None:
-        name, now = self._machine.name, self._clock.now()
+        name, now = self._host.name, self._clock.now()
         lease = self._lease or await ensure_lease(self._api, new_lease(name, now))
         self._lease = await renew_lease(self._api, lease, now)
 
@@ -179,13 +179,13 @@ class NodeStatusUpdater:
         self._record_problem_events()
 
     def _observed_conditions(self) -> list[NodeCondition]:
-        node = self._nodes.objects.get(("", self._machine.name), {})
+        node = self._nodes.objects.get(("", self._host.name), {})
         return node.get("status", {}).get("conditions") or []
 
     def _status(self, runtime_problems: dict[str, str]) -> NodeStatus:
         """Return the node's status. Unchanged conditions keep their `lastTransitionTime`."""
         now, observed = self._clock.now(), self._observed_conditions()
-        status = self._machine.status(runtime_problems, now)
+        status = self._host.status(runtime_problems, now)
         times = _timestamps(now)
         # `Ready` stays the last condition, as with the kubelet: scripts rely on that.
         status["conditions"][:0] = [{**problem, **times} for problem in self._problems.conditions()]
@@ -213,7 +213,7 @@ class NodeStatusUpdater:
             return {"RuntimeReady": f"the container runtime does not respond: {error.message}"}
 
     async def _write_status(self, status: NodeStatus) -> None:
-        path = NODES.path(name=self._machine.name, subresource="status")
+        path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
         await self._api.call("PATCH", path, {"status": status}, media_type=media_type)
 
@@ -263,10 +263,8 @@ class NodeHost(NamedTuple):
 
     def allocatable(self) -> dict[str, str]:
         """Return `status.allocatable`: the capacity minus the reserved memory."""
-        return {
-            **self.capacity(),
-            "memory": f"{(self.memory_bytes - _RESERVED_MEMORY_BYTES) // _KIB}Ki",
-        }
+        memory_bytes = self.memory_bytes - _RESERVED_MEMORY_BYTES
+        return {**self.capacity(), "memory": f"{memory_bytes // _KIB}Ki"}
 
     def status(self, problems: dict[str, str], now: datetime) -> NodeStatus:
         """Return the node's status. `problems` are the runtime's failed conditions."""
@@ -307,10 +305,10 @@ class NodeHost(NamedTuple):
 
     def _system_info(self) -> NodeSystemInfo:
         system = platform.freedesktop_os_release() if Path("/etc/os-release").exists() else {}
+        machine_id = _read_or_empty("/etc/machine-id")
         return {
-            "machineID": _read_or_empty("/etc/machine-id"),
-            "systemUUID": _read_or_empty("/sys/class/dmi/id/product_uuid")
-            or _read_or_empty("/etc/machine-id"),
+            "machineID": machine_id,
+            "systemUUID": _read_or_empty("/sys/class/dmi/id/product_uuid") or machine_id,
             "bootID": _read_or_empty("/proc/sys/kernel/random/boot_id"),
             "kernelVersion": platform.release(),
             "osImage": system.get("PRETTY_NAME", "Linux"),

@@ -60,7 +60,7 @@ GC_THRESHOLDS: Final = (5_000, 20, 20)
 _log = structlog.get_logger("decube.agent")
 
 
-class _Task(NamedTuple):
+class _SupervisedTask(NamedTuple):
     name: str
     run: Loop
 
@@ -193,7 +193,7 @@ async def _run_supervised(loops: Mapping[str, Loop]) -> None:
     settle()
     async with asyncio.TaskGroup() as tasks:
         for name, run in loops.items():
-            task = _Task(f"agent-{name}", run)
+            task = _SupervisedTask(f"agent-{name}", run)
             tasks.create_task(run_supervised(task), name=task.name)
 
 

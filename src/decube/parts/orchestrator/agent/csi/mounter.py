@@ -96,8 +96,8 @@ class CsiMounter:
         """
         driver = await self._references.csi_driver(volume["csi"]["driver"])
         if not is_remount or requires_republish(driver):
-            volume_spec = inline_volume_spec(pod, volume, driver)
-            await self._mount(pod, volume_spec, driver, is_remount=is_remount)
+            spec = inline_volume_spec(pod, volume, driver)
+            await self._mount(pod, spec, driver, is_remount=is_remount)
 
     async def mount_persistent(
         self, pod: Pod, bound: BoundClaim, *, is_read_only: bool, is_remount: bool = False
@@ -106,11 +106,11 @@ class CsiMounter:
         volume = bound.volume
         driver = await self._references.csi_driver(volume["spec"]["csi"]["driver"])
         node = pod["spec"]["nodeName"]
-        volume_spec = persistent_volume_spec(volume, driver, node, is_read_only=is_read_only)
+        spec = persistent_volume_spec(volume, driver, node, is_read_only=is_read_only)
         if not is_remount or requires_republish(driver):
-            await self._mount(pod, volume_spec, driver, is_remount=is_remount)
+            await self._mount(pod, spec, driver, is_remount=is_remount)
         if not is_read_only and (size := pending_resize(bound)):
-            await self._expand(uid_of(pod), volume_spec, size)
+            await self._expand(uid_of(pod), spec, size)
             await self._references.mark_resize_finished(bound.claim, size)
 
     def target_path(self, uid: str, name: str) -> Path:
@@ -123,12 +123,12 @@ class CsiMounter:
     async def _mount(
         self,
         pod: Pod,
-        volume_spec: CsiVolumeSpec,
+        spec: CsiVolumeSpec,
         csi_driver: CSIDriver | None,
         *,
         is_remount: bool,
     ) -> None:
-        uid, record = uid_of(pod), volume_spec.record
+        uid, record = uid_of(pod), spec.record
         async with self._lock(record):
             if is_remount and not self._paths.has(uid, record):
                 return  # The pod has terminated.
@@ -138,33 +138,30 @@ class CsiMounter:
             capabilities = await driver.capabilities()
             security = pod["spec"].get("securityContext", {})
             fs_group = security.get("fsGroup")
-            mount_capability = volume_capability(volume_spec, capabilities, fs_group)
+            capability = volume_capability(spec, capabilities, fs_group)
             staging_path = ""
-            if STAGE_UNSTAGE_VOLUME in capabilities and not volume_spec.is_ephemeral:
-                staging_path = str(
-                    await self._stage(driver, volume_spec, mount_capability, context)
-                )
+            if STAGE_UNSTAGE_VOLUME in capabilities and not spec.is_ephemeral:
+                staging_path = str(await self._stage(driver, spec, capability, context))
             target_path = self._paths.target_path(uid, record)
             target_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
             attributes, secrets = await self._tokens(pod, csi_driver)
-            attributes |= volume_spec.source.get("volumeAttributes", {}) | pod_info_attributes(
-                pod, volume_spec, csi_driver
-            )
+            attributes |= spec.source.get("volumeAttributes", {})
+            attributes |= pod_info_attributes(pod, spec, csi_driver)
             request = pb.NodePublishVolumeRequest(
                 volume_id=record.volume_handle,
                 publish_context=context,
                 staging_target_path=staging_path,
                 target_path=str(target_path),
-                volume_capability=mount_capability,
-                readonly=volume_spec.is_read_only,
-                secrets=secrets | await self._references.secret_values(volume_spec.publish_secret),
+                volume_capability=capability,
+                readonly=spec.is_read_only,
+                secrets=secrets | await self._references.secret_values(spec.publish_secret),
                 volume_context=attributes,
             )
             await driver.publish(request)
             if (
                 fs_group is not None
                 and VOLUME_MOUNT_GROUP not in capabilities
-                and supports_fs_group(volume_spec, csi_driver)
+                and supports_fs_group(spec, csi_driver)
             ):
                 on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
                 await _apply_fs_group(target_path, fs_group, on_root_mismatch=on_root_mismatch)
@@ -202,45 +199,44 @@ class CsiMounter:
     async def _stage(
         self,
         driver: CsiDriverClient,
-        volume_spec: CsiVolumeSpec,
-        mount_capability: pb.VolumeCapability,
+        spec: CsiVolumeSpec,
+        capability: pb.VolumeCapability,
         context: dict[str, str],
     ) -> Path:
         """Stage a volume, and return its staging path."""
-        staging_path = self._paths.staging_path(volume_spec.record)
+        staging_path = self._paths.staging_path(spec.record)
         staging_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
         with suppress(FileExistsError):  # No `stat`: it hangs on a dead network filesystem.
             staging_path.mkdir(mode=0o750)
         request = pb.NodeStageVolumeRequest(
-            volume_id=volume_spec.record.volume_handle,
+            volume_id=spec.record.volume_handle,
             publish_context=context,
             staging_target_path=str(staging_path),
-            volume_capability=mount_capability,
-            secrets=await self._references.secret_values(volume_spec.stage_secret),
-            volume_context=volume_spec.source.get("volumeAttributes", {}),
+            volume_capability=capability,
+            secrets=await self._references.secret_values(spec.stage_secret),
+            volume_context=spec.source.get("volumeAttributes", {}),
         )
         await driver.stage(request)
         return staging_path
 
-    async def _expand(self, uid: str, volume_spec: CsiVolumeSpec, size: str) -> None:
+    async def _expand(self, uid: str, spec: CsiVolumeSpec, size: str) -> None:
         """Expand the filesystem of a mounted volume."""
-        record = volume_spec.record
+        record = spec.record
         async with self._lock(record):
             driver = self._drivers.get(record.driver_name)
             capabilities = await driver.capabilities()
             if EXPAND_VOLUME not in capabilities:
                 raise Unimplemented(f"the CSI driver {record.driver_name} enlarges no volumes here")
-            staging_path = (
-                self._paths.staging_path(record) if STAGE_UNSTAGE_VOLUME in capabilities else ""
-            )
+            is_staged = STAGE_UNSTAGE_VOLUME in capabilities
+            staging_path = self._paths.staging_path(record) if is_staged else ""
             await driver.expand(
                 pb.NodeExpandVolumeRequest(
                     volume_id=record.volume_handle,
                     volume_path=str(self._paths.target_path(uid, record)),
                     capacity_range=pb.CapacityRange(required_bytes=parse_quantity(size).value),
                     staging_target_path=str(staging_path),
-                    volume_capability=volume_capability(volume_spec, capabilities, None),
-                    secrets=await self._references.secret_values(volume_spec.expand_secret),
+                    volume_capability=volume_capability(spec, capabilities, None),
+                    secrets=await self._references.secret_values(spec.expand_secret),
                 )
             )
 

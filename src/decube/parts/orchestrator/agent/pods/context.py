@@ -49,7 +49,7 @@ _EXITED_CACHE_MAX: Final = 10_000
 
 
 class NodeContext:
-    """Gives pod workers, streams and eviction the runtime, the API, volumes, images and probes.
+    """The node's runtime, API client, volume manager, image manager and prober.
 
     The `PodManager` sets `wake_worker`, which requests a sync of the pod with a uid.
     """
@@ -128,11 +128,8 @@ class NodeContext:
     def _termination_message(self, uid: str, instance: ContainerInstance) -> str:
         """Return the termination message of an exited instance, by `terminationMessagePolicy`."""
         message = self.volumes.termination_message(uid, instance.name) or instance.message
-        has_failed_silently = instance.exit_code and not message
-        if (
-            not has_failed_silently
-            or instance.annotations.get(MESSAGE_POLICY_ANNOTATION) != "FallbackToLogsOnError"
-        ):
+        falls_back = instance.annotations.get(MESSAGE_POLICY_ANNOTATION) == "FallbackToLogsOnError"
+        if message or not instance.exit_code or not falls_back:
             return message
         metadata = {
             "namespace": instance.labels[POD_NAMESPACE_LABEL],

@@ -83,11 +83,7 @@ def sandbox_config(
         },
         annotations=metadata.get("annotations", {}),
         dns=pod_dns_config(pod, node_config.cluster_dns, node_config.cluster_domain),
-        ports=tuple(
-            _port_mappings(
-                [*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"]]
-            )
-        ),
+        ports=_port_mappings(spec),
         runtime_handler=runtime_handler,
         uses_host_network=bool(spec.get("hostNetwork")),
         uses_host_pid=bool(spec.get("hostPID")),
@@ -99,7 +95,7 @@ def sandbox_config(
             user=security.get("runAsUser"),
             group=security.get("runAsGroup"),
             supplemental_groups=_supplemental_groups(security),
-            seccomp=_seccomp(security.get("seccompProfile")),
+            seccomp=_seccomp_profile(security.get("seccompProfile")),
             se_linux=cast("dict[str, str]", security.get("seLinuxOptions") or {}),
         ),
     )
@@ -124,10 +120,8 @@ def container_config(
     """Return the configuration of the instance after `previous`, like `generateContainerConfig`."""
     environment = inputs.environment
     name, attempt = container["name"], 0 if previous is None else previous.attempt + 1
-    limits, requests = (
-        effective_limits(pod, container),
-        container.get("resources", {}).get("requests", {}),
-    )
+    limits = effective_limits(pod, container)
+    requests = container.get("resources", {}).get("requests", {})
     shares = _quantity(requests or limits, "cpu").milli * 1024 // 1000
     has_exited = previous is not None and previous.state == "exited"
     failures = consecutive_failures(previous) if previous is not None and has_exited else 0
@@ -136,8 +130,8 @@ def container_config(
         attempt=attempt,
         image=container["image"],
         log_name=f"{name}/{attempt}.log",
-        command=_expanded(container.get("command"), environment),
-        arguments=_expanded(container.get("args"), environment),
+        command=_expand_all(container.get("command"), environment),
+        arguments=_expand_all(container.get("args"), environment),
         working_directory=container.get("workingDir", ""),
         environment=environment,
         mounts=inputs.mounts,
@@ -189,8 +183,8 @@ def _security_options(pod: Pod, container: Container, image_user: str) -> Securi
         dropped_capabilities=tuple(capabilities.get("drop", ())),
         has_read_only_root=bool(container_context.get("readOnlyRootFilesystem")),
         has_unmasked_proc=container_context.get("procMount") == "Unmasked",
-        seccomp=_seccomp(context.get("seccompProfile")),
-        app_armor=_app_armor(context.get("appArmorProfile")),
+        seccomp=_seccomp_profile(context.get("seccompProfile")),
+        app_armor=_app_armor_profile(context.get("appArmorProfile")),
         se_linux=cast("dict[str, str]", context.get("seLinuxOptions") or {}),
     )
 
@@ -207,8 +201,10 @@ def needs_image_user(pod: Pod, container: Container) -> bool:
     return "runAsUser" not in context and ("runAsNonRoot" in context or "runAsGroup" in context)
 
 
-def _port_mappings(containers: list[Container]) -> list[PortMapping]:
-    return [
+def _port_mappings(spec: PodSpec) -> tuple[PortMapping, ...]:
+    """Return the `hostPort`s of a pod's sidecars and regular containers."""
+    containers = [*filter(is_sidecar, spec.get("initContainers", ())), *spec["containers"]]
+    return tuple(
         PortMapping(
             container_port=port["containerPort"],
             host_port=port["hostPort"],
@@ -218,7 +214,7 @@ def _port_mappings(containers: list[Container]) -> list[PortMapping]:
         for container in containers
         for port in container.get("ports", ())
         if port.get("hostPort")
-    ]
+    )
 
 
 def _supplemental_groups(security: PodSecurityContext) -> tuple[int, ...]:
@@ -226,7 +222,7 @@ def _supplemental_groups(security: PodSecurityContext) -> tuple[int, ...]:
     return (*security.get("supplementalGroups", ()), *(() if group is None else (group,)))
 
 
-def _seccomp(profile: SeccompProfile | None) -> str:
+def _seccomp_profile(profile: SeccompProfile | None) -> str:
     """Return the CRI client's name for a `seccompProfile`. The default is `unconfined`."""
     if profile is None or profile["type"] == "Unconfined":
         return "unconfined"
@@ -235,14 +231,14 @@ def _seccomp(profile: SeccompProfile | None) -> str:
     return f"/var/lib/kubelet/seccomp/{profile['localhostProfile']}"
 
 
-def _app_armor(profile: AppArmorProfile | None) -> str:
+def _app_armor_profile(profile: AppArmorProfile | None) -> str:
     if profile is None:
         return ""
     built_in = {"RuntimeDefault": "default", "Unconfined": "unconfined"}
     return built_in.get(profile["type"]) or profile["localhostProfile"]
 
 
-def _expanded(words: list[str] | None, environment: Mapping[str, str]) -> tuple[str, ...]:
+def _expand_all(words: list[str] | None, environment: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(expand_variables(word, environment) for word in words or ())
 
 
@@ -294,7 +290,6 @@ def _unsupported_features(spec: PodSpec, container: Container) -> Iterator[str]:
             yield f"the action {rule.get('action')} of restartPolicyRules"
     if any("fileKeyRef" in (env.get("valueFrom") or {}) for env in container.get("env", ())):
         yield "fileKeyRef"
-    if any(
-        mount.get("recursiveReadOnly") == "Enabled" for mount in container.get("volumeMounts", ())
-    ):
+    mounts = container.get("volumeMounts", ())
+    if any(mount.get("recursiveReadOnly") == "Enabled" for mount in mounts):
         yield "recursiveReadOnly: Enabled"

@@ -6,7 +6,7 @@ import base64
 import binascii
 import re
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -33,6 +33,14 @@ _REDUNDANT_PREFIX: Final = re.compile(
 _DOCKER_HUB: Final = "docker.io"
 
 
+class _PullBackoff(NamedTuple):
+    """The failed pulls of one image. `retry_at_s` is on the monotonic clock."""
+
+    failures: int = 0
+    retry_at_s: float = 0.0
+    last_error: str = ""
+
+
 class ImageManager:
     """Pulls images, with exponential backoff after failures, like the kubelet's `ImageManager`."""
 
@@ -47,15 +55,12 @@ class ImageManager:
         self._references = references
         self._events = events
         self._clock = clock
-        self._failures: dict[str, dict[str, tuple[int, float, str]]] = {}
-        """The count, retry time and message of failed pulls, by pod uid and image.
-
-        Another pod may have valid credentials for the same image.
-        """
+        self._backoffs: dict[str, dict[str, _PullBackoff]] = {}
+        """By pod uid and image: another pod may have valid credentials for the same image."""
 
     def remove_pod(self, uid: str) -> None:
         """Drop the pull backoff of a removed pod."""
-        self._failures.pop(uid, None)
+        self._backoffs.pop(uid, None)
 
     async def ensure(self, pod: Pod, container: Container) -> None:
         """Pull a container's image if its policy requires it. Raises `ContainerStartError`."""
@@ -74,8 +79,8 @@ class ImageManager:
             await self._pull(pod, name, image)
 
     async def _pull(self, pod: Pod, name: str, image: str) -> None:
-        by_image = self._failures.setdefault(uid_of(pod), {})
-        failures, retry_at_s, last_error = by_image.get(image, (0, 0.0, ""))
+        by_image = self._backoffs.setdefault(uid_of(pod), {})
+        failures, retry_at_s, last_error = by_image.get(image, _PullBackoff())
         remaining_s = retry_at_s - self._clock.monotonic_s()
         if remaining_s > 0:
             message = f'Back-off pulling image "{image}": {last_error}'
@@ -87,7 +92,9 @@ class ImageManager:
         except DecubeError as error:
             backoff_s = min(_BACKOFF_INITIAL_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
             reason = _REDUNDANT_PREFIX.sub("", error.message)
-            by_image[image] = (failures + 1, self._clock.monotonic_s() + backoff_s, reason)
+            by_image[image] = _PullBackoff(
+                failures + 1, self._clock.monotonic_s() + backoff_s, reason
+            )
             message = f'failed to pull image "{image}": {reason}'
             self._events.record(pod, "Failed", message, container=name, is_warning=True)
             raise ContainerStartError(name, "ErrImagePull", message, backoff_s) from error

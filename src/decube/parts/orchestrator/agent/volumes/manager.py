@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 _REFRESH_INTERVAL_S: Final = 60.0
 _MESSAGE_BYTES_MAX: Final = 4096
-_HOSTS, _MESSAGES = "hosts", "messages"
+_HOSTS_FILE, _MESSAGES_DIRECTORY = "hosts", "messages"
 _log = structlog.get_logger("decube.agent")
 
 
@@ -239,15 +239,14 @@ class VolumeManager:
     def _default_mounts(self, pod: Pod, container: Container) -> list[Mount]:
         """Return the mounts of the termination message file and of `/etc/hosts`."""
         pod_directory = self._directory / uid_of(pod)
-        message = pod_directory / _MESSAGES / container["name"]
+        message = pod_directory / _MESSAGES_DIRECTORY / container["name"]
         message.parent.mkdir(parents=True, exist_ok=True)
         message.write_bytes(b"")
         message.chmod(0o666)
         path = container.get("terminationMessagePath", "/dev/termination-log")
-        hosts, content = pod_directory / _HOSTS, hosts_file(pod)
-        if (
-            not hosts.exists() or hosts.read_text("utf-8", "replace") != content
-        ):  # It may be in use.
+        hosts, content = pod_directory / _HOSTS_FILE, hosts_file(pod)
+        # Write only on a change: running containers of the pod may be reading the file.
+        if not hosts.exists() or hosts.read_text("utf-8", "replace") != content:
             hosts.write_text(content)
             hosts.chmod(0o644)
         return [Mount(path=path, source=str(message)), Mount(path="/etc/hosts", source=str(hosts))]
@@ -255,7 +254,7 @@ class VolumeManager:
     def termination_message(self, uid: str, container: str) -> str:
         """Return the content of a container's `terminationMessagePath`."""
         try:
-            with (self._directory / uid / _MESSAGES / container).open("rb") as file:
+            with (self._directory / uid / _MESSAGES_DIRECTORY / container).open("rb") as file:
                 return file.read(_MESSAGE_BYTES_MAX).decode(errors="replace")
         except FileNotFoundError:
             return ""
