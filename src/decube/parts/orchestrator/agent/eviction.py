@@ -32,6 +32,7 @@ from decube.parts.orchestrator.model.metadata import (
 )
 from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY, is_active, phase_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.resource_lists import pod_requests, resource_values
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -123,8 +124,8 @@ def first_to_evict(
     """Return the pod to evict first, None if all active pods are critical."""
 
     def rank(pod: Pod) -> tuple[bool, int, int]:
-        key = key_of(pod)
-        above_request = used.get(key, 0) - _requested(pod, _RESOURCE_NAMES[condition])
+        requests = resource_values(pod_requests(pod["spec"]))
+        above_request = used.get(key_of(pod), 0) - requests.get(_RESOURCE_NAMES[condition], 0)
         return (above_request <= 0, pod["spec"].get("priority", 0), -above_request)
 
     candidates = [
@@ -147,15 +148,6 @@ def _empty_dir_paths(node: NodeContext, pod: Pod) -> dict[str, Path]:
 def _usage_of(stats: ContainerStats, condition: str) -> int:
     """Return a container's usage of the starved resource; 0 for PIDs, where priority decides."""
     return {MEMORY_PRESSURE: stats.memory_bytes, DISK_PRESSURE: stats.disk_bytes}.get(condition, 0)
-
-
-def _requested(pod: Pod, resource: str) -> int:
-    return sum(
-        parse_quantity(
-            str(container.get("resources", {}).get("requests", {}).get(resource, "0"))
-        ).value
-        for container in pod["spec"]["containers"]
-    )
 
 
 async def enforce_storage_limits(node: NodeContext, pods: Callable[[], Iterable[Pod]]) -> None:

@@ -43,6 +43,17 @@ def test_pods_go_in_the_order_of_what_they_use_and_matter() -> None:
     assert order == ["greedy", "important", "modest"]
 
 
+def test_the_requests_of_sidecars_count() -> None:
+    """A pod within its requests was evicted first, because only regular containers counted."""
+    with_sidecar = pod("with-sidecar")
+    with_sidecar["spec"]["initContainers"] = [
+        {"name": "proxy", "restartPolicy": "Always", "resources": {"requests": {"memory": "1Ki"}}}
+    ]
+    greedy = pod("greedy", "10")
+    used = {("default", "with-sidecar"): 100, ("default", "greedy"): 100}
+    assert first_to_evict([with_sidecar, greedy], used, MEMORY_PRESSURE) is greedy
+
+
 def test_without_processes_the_least_important_pod_goes() -> None:
     sandboxes = [pod("important", priority=10), pod("other")]
     assert first_to_evict(sandboxes, {}, PID_PRESSURE) is sandboxes[1]
