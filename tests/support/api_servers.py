@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import httpx2
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
+from decube.parts.orchestrator.apiserver.policy_addresses.publisher import PolicyAddressPublisher
 from tests.support.node import EtcdProcess
 from tests.support.tools import require
 from tools.ports import free_port
@@ -34,7 +35,6 @@ from decube.parts.orchestrator.health import Readiness
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
 from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -208,7 +208,7 @@ class OwnApi:
             token_key=TokenKey("x" * 32),
             certificates=NodeCertificateSigner("x" * 32),
             usage=UsageCache(clock),
-            addresses=PolicyAddresses(self.feeds),
+            addresses=PolicyAddressPublisher(self.feeds),
             links=AgentLinks(SequentialIds()),
             readiness=Readiness(store, self.guard.wait_until_ready, clock),
             limits=limits,

@@ -7,14 +7,13 @@ from typing import TYPE_CHECKING, Any
 import dns.message
 import dns.rcode
 
-from decube.parts.orchestrator.dns.messages import read_question, write_answer
-from decube.parts.orchestrator.dns.records import names_of
-from decube.parts.orchestrator.dns.zone import Zone
+from decube.parts.orchestrator.dns.messages import encode_response, parse_query
+from decube.parts.orchestrator.dns.zone import Zone, service_records
 
 if TYPE_CHECKING:
     from dns.message import Message
 
-    from decube.parts.orchestrator.dns.messages import Question
+    from decube.parts.orchestrator.dns.messages import Query
 
 
 def service(name: str, *ports: dict[str, Any], **spec: Any) -> dict[str, Any]:  # noqa: ANN401
@@ -43,14 +42,14 @@ def zone_of(*services: tuple[dict[str, Any], list[dict[str, Any]]]) -> Zone:
     zone.is_complete = True
     for item, slices in services:
         key = item["metadata"]["namespace"], item["metadata"]["name"]
-        zone.replace(key, names_of(item, slices, zone.domain))
+        zone.replace(key, service_records(item, slices, zone.domain))
     return zone
 
 
-def question(name: str, kind: str = "A", payload: int = 0) -> Question:
+def question(name: str, kind: str = "A", payload: int = 0) -> Query:
     """Return a question as the server reads it; `payload` is the size that EDNS allows."""
     message = dns.message.make_query(name, kind, use_edns=0 if payload else False, payload=payload)
-    return read_question(message.to_wire())
+    return parse_query(message.to_wire())
 
 
 def ask(zone: Zone, name: str, kind: str = "A", payload: int = 0) -> Message:
@@ -58,7 +57,7 @@ def ask(zone: Zone, name: str, kind: str = "A", payload: int = 0) -> Message:
     asked = question(name, kind, payload)
     answer = zone.find(asked)
     assert answer is not None, f"{name} is not a name of the cluster"
-    return dns.message.from_wire(write_answer(asked, answer, asked.size_max))
+    return dns.message.from_wire(encode_response(asked, answer, asked.size_max))
 
 
 def texts(message: Message) -> list[str]:

@@ -11,7 +11,7 @@ import dns.message
 import dns.rcode
 import dns.rrset
 
-from decube.parts.orchestrator.dns.name_servers import NameServer
+from decube.parts.orchestrator.dns.resolv_conf import NameServer
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -16,10 +16,10 @@ from decube.client.kubernetes.informer import Change
 from decube.parts.orchestrator.agent.process import GC_THRESHOLDS
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
-from decube.parts.orchestrator.service_proxy.kernel import KernelRules
-from decube.parts.orchestrator.service_proxy.programs import commit
-from decube.parts.orchestrator.service_proxy.table import REMOVAL
-from decube.parts.orchestrator.service_proxy.wanted import Wanted
+from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
+from decube.parts.orchestrator.service_proxy.nft import commit
+from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
+from decube.parts.orchestrator.service_proxy.table import DELETE_TABLE
 from tools.bench.figures import MET, MISSED, Section
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class Load:
     """The rules of one node, and how long they took."""
 
     def __init__(self) -> None:
-        self.wanted, self.rules = Wanted("node-1"), KernelRules()
+        self.wanted, self.rules = DesiredState("node-1"), NftablesProxier()
 
     async def apply(self, services: Iterable[Object], slices: Iterable[Object]) -> list[float]:
         """Apply changes. Return the milliseconds that passed, and those of the processor."""
@@ -93,7 +93,7 @@ async def measure_here(number: int, rounds: int) -> dict[str, list[float]]:
     every = range(number)
     gc.set_threshold(*GC_THRESHOLDS)  # like an agent
     for _ in range(rounds):
-        await commit([REMOVAL])
+        await commit([DELETE_TABLE])
         load = Load()
         items = list(map(service, every)), list(map(endpoints, every))
         found["load all"].append(await load.apply(*items))

@@ -10,14 +10,18 @@ from tests.support.faulty_nft import FaultyNft
 from tests.support.pod_network import PORT, PodNetwork, ask, datagrams
 from tests.support.tools import require
 
-from decube.parts.orchestrator.agent.network.policy_plan import (
+from decube.parts.orchestrator.agent.network.policy_table import (
     LocalPod,
+    PolicyTable,
+    parse_policy,
     plan_chains,
-    read_policy,
 )
-from decube.parts.orchestrator.agent.network.policy_rules import PolicyRules
-from decube.parts.orchestrator.policies.allowed import groups_of
-from decube.parts.orchestrator.policies.groups import Groups, Pod, Reader
+from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
+    PodGroupIndex,
+    PodInfo,
+    Subscriber,
+)
+from decube.parts.orchestrator.policies.rules import groups_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,13 +40,13 @@ class Cluster:
         self.network = PodNetwork()
         self.machine = self.network.machines[0]
         self.pods = {name: self.network.add_pod(*place) for name, place in PLACES.items()}
-        self.rules = PolicyRules()
-        self._groups, self._reader = Groups(), Reader("one")
+        self.rules = PolicyTable()
+        self._groups, self._reader = PodGroupIndex(), Subscriber("one")
         self._groups.set_namespace("default", {"name": "default"})
         for name, pod in self.pods.items():
             ports = (("http", "TCP", PORT),)
             self._groups.set_pod(
-                ("default", name), Pod({"app": name}, "one", (pod.address,), ports)
+                ("default", name), PodInfo({"app": name}, "one", (pod.address,), ports)
             )
 
     def apply(self, *specs: dict[str, Any]) -> None:
@@ -50,7 +54,7 @@ class Cluster:
         items = [{"metadata": {"namespace": "default"}, "spec": spec} for spec in specs]
         self._groups.need(self._reader, frozenset().union(*map(groups_of, items)))
         self.rules.note(self._reader.take())
-        policies = [policy for item in items if (policy := read_policy(item)) is not None]
+        policies = [policy for item in items if (policy := parse_policy(item)) is not None]
         own = [
             LocalPod("default", {"app": name}, self.pods[name].address)
             for name, (machine, _) in PLACES.items()

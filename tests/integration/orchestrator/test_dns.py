@@ -17,7 +17,7 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.dns.running import ClusterDns
+from decube.parts.orchestrator.dns.server import ClusterDns
 from decube.parts.orchestrator.node_state.problems import NodeProblems
 from decube.parts.orchestrator.node_state.services import ServiceInformers
 

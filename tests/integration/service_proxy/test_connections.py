@@ -12,10 +12,10 @@ from tests.support.pod_network import Pod, PodNetwork, ask, datagrams
 from tests.support.services import ADDRESS, changes, endpoint, node, service, slice_of
 from tests.support.tools import require
 
-from decube.parts.orchestrator.service_proxy.kernel import KernelRules
-from decube.parts.orchestrator.service_proxy.programs import commit, has_table, remove_rules
-from decube.parts.orchestrator.service_proxy.table import REMOVAL, TABLE
-from decube.parts.orchestrator.service_proxy.wanted import Wanted
+from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
+from decube.parts.orchestrator.service_proxy.nft import commit, has_table, remove_rules
+from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
+from decube.parts.orchestrator.service_proxy.table import DELETE_TABLE, TABLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,8 +31,8 @@ class Proxy:
 
     def __init__(self, machine: MachineNetwork, number: int) -> None:
         self.machine = machine
-        self.wanted = Wanted(f"node-{number}")
-        self.rules = KernelRules()
+        self.wanted = DesiredState(f"node-{number}")
+        self.rules = NftablesProxier()
         own = node(f"node-{number}", machine.address, f"10.244.{number}.0/24")
         self.wanted.see_node(changes(own))
 
@@ -230,7 +230,7 @@ def test_an_interrupted_transaction_changes_nothing(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0)),))
 
     def interrupted() -> Iterator[str]:
-        yield REMOVAL
+        yield DELETE_TABLE
         raise InterruptedError
 
     with cluster.network.machines[0].entered():

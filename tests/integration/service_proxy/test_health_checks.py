@@ -19,7 +19,7 @@ from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.parts.orchestrator.node_state.problems import NodeProblems
 from decube.parts.orchestrator.node_state.services import ServiceInformers
-from decube.parts.orchestrator.service_proxy.running import ServiceProxy
+from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
 
 if TYPE_CHECKING:
     from pathlib import Path

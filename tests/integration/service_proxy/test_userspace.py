@@ -9,8 +9,8 @@ import pytest
 from tests.support.pod_network import PodNetwork, ask, datagrams
 from tests.support.services import ADDRESS, changes, endpoint, service, slice_of
 
-from decube.parts.orchestrator.service_proxy.userspace import UserspaceRules
-from decube.parts.orchestrator.service_proxy.wanted import Wanted
+from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
+from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
 if TYPE_CHECKING:
     from tests.support.pod_network import Pod
@@ -19,7 +19,7 @@ PORTS = [{"name": "a", "port": 80}, {"name": "b", "port": 53, "protocol": "UDP"}
 
 
 async def check(client: Pod, pods: list[Pod]) -> None:
-    wanted, rules = Wanted("one"), UserspaceRules()
+    wanted, rules = DesiredState("one"), UserspaceProxier()
 
     async def lead_to(*chosen: Pod) -> None:
         part = slice_of("web", *(endpoint(pod.address, "one") for pod in chosen))

@@ -13,6 +13,7 @@ from decube.parts.orchestrator.api_servers import ApiServers
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
 from decube.parts.orchestrator.apiserver.audit import Auditor
 from decube.parts.orchestrator.apiserver.flat_pods import FlatPodWriter
+from decube.parts.orchestrator.apiserver.policy_addresses.publisher import PolicyAddressPublisher
 from decube.parts.orchestrator.apiserver.router import Router
 from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
 from decube.parts.orchestrator.apiserver.streaming.tunnels import AgentTunnels
@@ -30,7 +31,6 @@ from decube.parts.orchestrator.health import OrchestratorHealth, Readiness
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.parts.orchestrator.identity.token_key import TokenKey
-from decube.parts.orchestrator.policies.following import PolicyAddresses
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.service import Registry
@@ -95,7 +95,7 @@ class OrchestratorPart(Part):
         self._resources = resources
         self._token_key = TokenKey(identity.secret)
         self._usage = UsageCache(self._clock)
-        self._addresses = PolicyAddresses(self._feeds)
+        self._addresses = PolicyAddressPublisher(self._feeds)
         self._readiness = Readiness(store, guard.wait_until_ready, self._clock, server)
         routes = Router(
             self._leases,

@@ -9,12 +9,12 @@ from tests.support.effort import EFFORT
 
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.dns.messages import (
-    Answer,
+    DnsResponse,
     Record,
-    name_of,
-    read_question,
-    refusal,
-    write_answer,
+    encode_error,
+    encode_name,
+    encode_response,
+    parse_query,
 )
 
 QUESTION = dns.message.make_query("web.default.svc.cluster.local", "A", use_edns=0).to_wire()
@@ -22,11 +22,13 @@ NAMES = st.sampled_from(["web.default.svc.cluster.local", "a.test", "b.a.test"])
 RECORDS = st.lists(
     st.one_of(
         st.builds(
-            lambda owner, data: Record(name_of(owner), 1, 5, data),
+            lambda owner, data: Record(encode_name(owner), 1, 5, data),
             NAMES,
             st.binary(min_size=4, max_size=4),
         ),
-        st.builds(lambda owner, name: Record(name_of(owner), 5, 5, name_of(name)), NAMES, NAMES),
+        st.builds(
+            lambda owner, name: Record(encode_name(owner), 5, 5, encode_name(name)), NAMES, NAMES
+        ),
     ),
     max_size=60,
     unique=True,
@@ -38,18 +40,18 @@ RECORDS = st.lists(
 def test_any_bytes_are_a_question_or_refused(content: bytes, start: int, end: int) -> None:
     message = QUESTION[:start] + content + QUESTION[end:]
     try:
-        question = read_question(message)
+        question = parse_query(message)
     except Invalid:
-        if answer := refusal(message):
+        if answer := encode_error(message):
             assert dns.message.from_wire(answer).rcode()
     else:
-        dns.message.from_wire(write_answer(question, Answer(3), question.size_max))
+        dns.message.from_wire(encode_response(question, DnsResponse(3), question.size_max))
 
 
 @settings(max_examples=100 * EFFORT, deadline=None)
 @given(RECORDS, st.integers(512, 1232))
 def test_others_can_read_all_answers(records: list[Record], size_max: int) -> None:
-    message = write_answer(read_question(QUESTION), Answer(0, tuple(records)), size_max)
+    message = encode_response(parse_query(QUESTION), DnsResponse(0, tuple(records)), size_max)
     assert len(message) <= size_max
     answer = dns.message.from_wire(message, one_rr_per_rrset=True)
     found = [(group.name.to_wire(), group[0].to_wire()) for group in answer.answer]

@@ -24,7 +24,7 @@ from decube.containers.containerd_config import (
 from decube.containers.managed_containerd import ManagedContainerd
 from decube.containers.types import SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
-from decube.parts.orchestrator.agent.traffic.checking import check_traffic
+from decube.parts.orchestrator.agent.traffic.checks import check_traffic
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from decube.containers.client import ContainerRuntime
 from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.errors import DecubeError, Unavailable
-from decube.parts.orchestrator.agent.network.removal import remove_network
+from decube.parts.orchestrator.agent.network.manager import remove_network
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.agent.runtime.logs import log_directory
 from decube.parts.orchestrator.agent.volumes.manager import remove_volumes
-from decube.parts.orchestrator.service_proxy.programs import remove_rules
+from decube.parts.orchestrator.service_proxy.nft import remove_rules
 
 if TYPE_CHECKING:
     from pathlib import Path

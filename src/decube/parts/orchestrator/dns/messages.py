@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from decube.kit.errors import Invalid
 
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, ANY = 1, 2, 5, 6, 12, 16, 28, 33, 41, 255
-NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NO_SUCH_NAME, NOT_IMPLEMENTED = 0, 1, 2, 3, 4
+NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP = 0, 1, 2, 3, 4
 INTERNET: Final = 1
 UDP_SIZE_MAX: Final = 1232
 """The largest answer that no network splits."""
@@ -35,7 +35,7 @@ _NAME_MAX: Final = 255
 _POINTER: Final = 0xC000
 
 
-class Question(NamedTuple):
+class Query(NamedTuple):
     """What a client asks. `key` is the name in lower case."""
 
     number: int
@@ -68,7 +68,7 @@ class Record(NamedTuple):
     data: bytes
 
 
-class Answer(NamedTuple):
+class DnsResponse(NamedTuple):
     """What is known about a question."""
 
     code: int
@@ -77,10 +77,10 @@ class Answer(NamedTuple):
     is_authoritative: bool = False
 
 
-FAILURE: Final = Answer(SERVER_FAILURE)
+SERVFAIL_RESPONSE: Final = DnsResponse(SERVFAIL)
 
 
-def name_of(text: str) -> bytes:
+def encode_name(text: str) -> bytes:
     """Return a name in wire format. Raises `Invalid`."""
     labels = text.removesuffix(".").lower().encode().split(b".")
     is_valid = text.isascii() and all(0 < len(label) <= _LABEL_MAX for label in labels)
@@ -89,7 +89,7 @@ def name_of(text: str) -> bytes:
     return b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
 
 
-def read_question(message: bytes) -> Question:
+def parse_query(message: bytes) -> Query:
     """Return the question of a message. Raises `Invalid`."""
     try:
         number, flags, questions, answers, authorities, additional = HEADER.unpack_from(message)
@@ -111,22 +111,22 @@ def read_question(message: bytes) -> Question:
     is_one = questions == 1 and not answers and not authorities
     if flags & (_RESPONSE | _OPERATION) or not is_one or group != INTERNET or len(name) > _NAME_MAX:
         raise Invalid("the message is not a single question")
-    return Question(number, name, name.lower(), kind, flags, size_max, options)
+    return Query(number, name, name.lower(), kind, flags, size_max, options)
 
 
-def refusal(message: bytes) -> bytes:
+def encode_error(message: bytes) -> bytes:
     """Return the answer to an invalid message; b"" if an answer could cause another one."""
     if len(message) < HEADER.size:
         return b""
     number, flags, *_ = HEADER.unpack_from(message)
     if flags & _RESPONSE:
         return b""
-    code = NOT_IMPLEMENTED if flags & _OPERATION else FORMAT_ERROR
+    code = NOTIMP if flags & _OPERATION else FORMERR
     flags &= _OPERATION | _RECURSION_DESIRED
     return HEADER.pack(number, _RESPONSE | flags | code, 0, 0, 0, 0)
 
 
-def write_answer(question: Question, answer: Answer, size_max: int) -> bytes:
+def encode_response(question: Query, answer: DnsResponse, size_max: int) -> bytes:
     """Return the message with an answer. Records that do not fit are left out, and it says so."""
     message = bytearray(HEADER.size) + question.name + _KIND.pack(question.kind, INTERNET)
     size_max -= len(question.options)

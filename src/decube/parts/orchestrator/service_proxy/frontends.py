@@ -9,7 +9,6 @@ from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
-from decube.parts.orchestrator.service_proxy.backends import Backends, backends_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
@@ -27,7 +26,7 @@ _TARGET: Final = re.compile(rf"{_BYTE}(?:\.{_BYTE}){{3}}(?: \. \d+)? \. {_PORT}"
 """An address of a Service, or an endpoint. It is much faster than `ipaddress`."""
 
 
-class Node(NamedTuple):
+class LocalNode(NamedTuple):
     """What the proxy needs to know about its node."""
 
     name: str
@@ -53,7 +52,7 @@ class Frontend(NamedTuple):
 
 
 def frontends_of(
-    service: Object | None, slices: Collection[Object], node: Node
+    service: Object | None, slices: Collection[Object], node: LocalNode
 ) -> tuple[dict[str, Frontend], set[str]]:
     """Return addresses, like `10.96.0.10 . 6 . 80` for TCP, and where they lead.
 
@@ -74,7 +73,9 @@ def frontends_of(
         if backends.here:
             local.update(one.partition(" . ")[0] for one in backends.here)
         if is_sticky:
-            backends = Backends(spread(backends.everywhere), spread(backends.here))
+            backends = Backends(
+                assign_affinity_slots(backends.everywhere), assign_affinity_slots(backends.here)
+            )
         end = f" . {PROTOCOLS[port.get('protocol', 'TCP')]} . {port['port']}"
         chosen = backends.here if is_local else backends.everywhere
         cluster_ip = Frontend(chosen, None, is_sticky, bool(backends.everywhere))
@@ -98,7 +99,7 @@ def validate_frontends(frontends: Mapping[str, Frontend]) -> None:
 
 
 def _outer(
-    service: Object, port: Object, backends: Backends, node: Node
+    service: Object, port: Object, backends: Backends, node: LocalNode
 ) -> Iterator[tuple[str, Frontend]]:
     """Yield the addresses for clients outside the cluster."""
     spec = service["spec"]
@@ -123,7 +124,7 @@ def _outer(
             yield address + end, frontend._replace(sources=sources)
 
 
-def balancer_addresses(service: Object, node: Node) -> dict[str, None]:
+def balancer_addresses(service: Object, node: LocalNode) -> dict[str, None]:
     """Return a balancer's addresses: its own, and the node's unless another program serves it."""
     status = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
     found = [one["ip"] for one in status if one.get("ip") and one.get("ipMode", "VIP") == "VIP"]
@@ -133,7 +134,7 @@ def balancer_addresses(service: Object, node: Node) -> dict[str, None]:
 
 
 @lru_cache(1024)
-def spread(endpoints: tuple[str, ...]) -> tuple[str, ...]:
+def assign_affinity_slots(endpoints: tuple[str, ...]) -> tuple[str, ...]:
     """Assign endpoints to a fixed number of slots, which are chosen by the client's address.
 
     A slot keeps its endpoint while that exists, unless a new endpoint takes the slot over.
@@ -145,3 +146,49 @@ def spread(endpoints: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(
         max(zip(of_slot, endpoints, strict=True))[1] for of_slot in zip(*weights, strict=True)
     )
+
+
+# MERGED Which endpoints answer for a port of a Service, on one node.
+
+
+class Backends(NamedTuple):
+    """Endpoints, like `10.244.1.2 . 8080`: of the whole cluster, and of this node."""
+
+    everywhere: tuple[str, ...]
+    here: tuple[str, ...]
+
+
+def backends_of(port: Object, slices: Collection[Object], node: str) -> Backends:
+    """Return the ready endpoints, or if there is none, those that end but still serve."""
+    ready: dict[str, bool] = {}
+    ending: dict[str, bool] = {}
+    for part in slices:
+        if not (number := _number(port, part)):
+            continue
+        end = f" . {number}"
+        for endpoint in part.get("endpoints") or ():
+            conditions = endpoint.get("conditions")
+            if not conditions or conditions.get("ready") is not False:
+                chosen = ready
+            elif conditions.get("terminating") and conditions.get("serving") is not False:
+                chosen = ending
+            else:
+                continue
+            chosen[endpoint["addresses"][0] + end] = endpoint.get("nodeName") == node
+    return Backends(tuple(ready or ending), _here(ready) or _here(ending))
+
+
+def _here(endpoints: dict[str, bool]) -> tuple[str, ...]:
+    # Few Services have endpoints on one of many nodes.
+    if True not in endpoints.values():
+        return ()
+    return tuple([name for name, is_here in endpoints.items() if is_here])
+
+
+def _number(port: Object, part: Object) -> int:
+    """Return the number that a port of a Service has in a slice; 0: the slice lacks it."""
+    name, protocol = port.get("name") or "", port.get("protocol", "TCP")
+    for one in part.get("ports") or ():
+        if (one.get("name") or "") == name and one.get("protocol", "TCP") == protocol:
+            return one.get("port") or 0
+    return 0

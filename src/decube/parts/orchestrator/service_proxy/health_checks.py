@@ -17,13 +17,13 @@ from decube.kit.errors import system_reason
 from decube.kit.http.server import HEALTH_CHECK_LIMITS, HttpServer, Request, Response
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.service_proxy.wanted import Wanted
+    from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
 
 
-class HealthChecks:
+class HealthCheckServer:
     """The open ports of one node."""
 
-    def __init__(self, wanted: Wanted) -> None:
+    def __init__(self, wanted: DesiredState) -> None:
         self._wanted = wanted
         self._servers: dict[int, asyncio.Server] = {}
         self.failures: dict[int, str] = {}

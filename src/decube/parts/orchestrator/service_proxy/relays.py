@@ -21,7 +21,7 @@ def _place(endpoint: str) -> tuple[str, int]:
     return host, int(port)
 
 
-class Relays:
+class TcpRelay:
     """TCP connections to endpoints. They continue when their address is served no more."""
 
     def __init__(self) -> None:
@@ -80,7 +80,7 @@ class _Client(NamedTuple):
     end: asyncio.TimerHandle
 
 
-class Datagrams(asyncio.DatagramProtocol):
+class UdpRelay(asyncio.DatagramProtocol):
     """Serves a UDP address. Each client has a socket of its own, until it is silent."""
 
     def __init__(self, choose: Callable[[str], str]) -> None:

@@ -28,14 +28,14 @@ if TYPE_CHECKING:
     """An address, the number of one of its slots, and the endpoint in it."""
 
 TABLE: Final = "ip decube_services"
-REMOVAL: Final = f"table {TABLE}\ndelete table {TABLE}\n"
+DELETE_TABLE: Final = f"table {TABLE}\ndelete table {TABLE}\n"
 """It also works without the table."""
 _KEY: Final = "ip daddr . ip protocol . th dport"
 """For `meta l4proto` in the key of an interval set, nft 1.0.6 emits what Linux 7 rejects."""
 _OTHERS: Final = 65536
 """The first slot for connections from elsewhere, where these have their own endpoints."""
 _ADDRESS_TYPE: Final = "ipv4_addr . inet_proto . inet_service"
-_CORE: Final = f"""{REMOVAL}table {TABLE} {{
+_CORE: Final = f"""{DELETE_TABLE}table {TABLE} {{
   map services {{ type {_ADDRESS_TYPE} : verdict; }}
   map services_for_others {{ type {_ADDRESS_TYPE} : verdict; }}
   map endpoints {{ type {_ADDRESS_TYPE} . classid : ipv4_addr . inet_service; }}
@@ -112,9 +112,9 @@ def empty_table(missing: Collection[Feature] = ()) -> str:
     return "".join((_CORE, *map(_chain, _RANDOM), *features))
 
 
-FIRST_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM, *_STICKY})
+INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM, *_STICKY})
 """Verdicts that need no new chain."""
-FIRST_TABLE: Final = empty_table()
+INITIAL_TABLE: Final = empty_table()
 
 
 def features_of(frontend: Frontend) -> set[Feature]:
@@ -128,7 +128,7 @@ def features_of(frontend: Frontend) -> set[Feature]:
     return {feature for feature, is_needed in needs.items() if is_needed}
 
 
-def without(frontend: Frontend, missing: Collection[Feature]) -> Frontend:
+def without_features(frontend: Frontend, missing: Collection[Feature]) -> Frontend:
     """Return where an address leads without some features. It never admits more clients."""
     if frontend.sources and Feature.SOURCE_RANGES in missing:
         return Frontend((), is_elsewhere=True)
@@ -139,7 +139,7 @@ def without(frontend: Frontend, missing: Collection[Feature]) -> Frontend:
     return frontend
 
 
-class Changes:
+class TableDelta:
     """Commands of a transaction. Elements are removed before others are added."""
 
     def __init__(self, chains: set[str]) -> None:

@@ -13,14 +13,14 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import system_reason
-from decube.parts.orchestrator.service_proxy.programs import add_local_route
-from decube.parts.orchestrator.service_proxy.relays import Datagrams, Relays
+from decube.parts.orchestrator.service_proxy.nft import add_local_route
+from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
     from decube.parts.orchestrator.service_proxy.frontends import Frontend
-    from decube.parts.orchestrator.service_proxy.wanted import Wanted
 
 _TCP, _UDP = "6", "17"
 
@@ -40,18 +40,18 @@ def chosen(frontend: Frontend, client: str, number: int, pod_ranges: Iterable[st
     return endpoints[(int(address) if frontend.is_sticky else number) % len(endpoints)]
 
 
-class UserspaceRules:
+class UserspaceProxier:
     """Has the methods of `KernelRules`."""
 
     def __init__(self) -> None:
         self.is_known = True
-        self._open: dict[str, asyncio.Server | Datagrams] = {}
-        self._relays = Relays()
+        self._open: dict[str, asyncio.Server | UdpRelay] = {}
+        self._relays = TcpRelay()
         self._routes: set[str] = set()
         self._numbers = count()
         self._failures: dict[str, str] = {}
 
-    async def apply(self, wanted: Wanted) -> None:
+    async def apply(self, wanted: DesiredState) -> None:
         """Listen at all addresses that lead somewhere. Raises `Unavailable`."""
         while wanted.is_outdated:
             wanted.update()
@@ -59,7 +59,7 @@ class UserspaceRules:
         for address in self._open.keys() - served:
             self._open.pop(address).close()
         for address, server in self._open.items():
-            if isinstance(server, Datagrams):
+            if isinstance(server, UdpRelay):
                 server.keep(wanted.frontends[address].endpoints)
         self._failures.clear()
         for address in served - self._open.keys():
@@ -72,15 +72,15 @@ class UserspaceRules:
             except OSError as error:
                 self._failures[address] = f"cannot listen at {host}:{port}: {system_reason(error)}"
 
-    async def verify(self, wanted: Wanted) -> None:
+    async def verify(self, wanted: DesiredState) -> None:
         """Do nothing: no other program can change the sockets."""
 
-    def failures(self, wanted: Wanted) -> dict[str, str]:  # noqa: ARG002 - as in `KernelRules`
+    def failures(self, wanted: DesiredState) -> dict[str, str]:  # noqa: ARG002 - as in `KernelRules`
         """Return the addresses that do not work as wanted, with the reasons."""
         return self._failures
 
     async def _listen(
-        self, wanted: Wanted, address: str, protocol: str, place: tuple[str, int]
+        self, wanted: DesiredState, address: str, protocol: str, place: tuple[str, int]
     ) -> None:
         def choose(client: str) -> str:
             frontend = wanted.frontends.get(address)
@@ -91,7 +91,7 @@ class UserspaceRules:
             self._open[address] = await self._relays.listen(choose, *place)
         elif protocol == _UDP:
             loop = asyncio.get_running_loop()
-            made = await loop.create_datagram_endpoint(lambda: Datagrams(choose), local_addr=place)
+            made = await loop.create_datagram_endpoint(lambda: UdpRelay(choose), local_addr=place)
             self._open[address] = made[1]
 
     def close(self) -> None:

@@ -14,7 +14,7 @@ from tests.support.cluster_names import (
     zone_of,
 )
 
-from decube.parts.orchestrator.dns.records import names_of
+from decube.parts.orchestrator.dns.zone import service_records
 
 WEB = service("web", {"name": "http", "port": 80}, clusterIP="10.96.0.7")
 
@@ -76,4 +76,4 @@ def test_large_answers_are_cut_to_what_the_client_accepts() -> None:
         answer = ask(zone, "many.default.svc.cluster.local", "A", payload)
         assert answer.flags & dns.flags.TC
         assert len(answer.answer[0]) == count
-    assert len(names_of(item, slices, zone.domain)) == 201
+    assert len(service_records(item, slices, zone.domain)) == 201

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 
-from decube.parts.orchestrator.service_proxy.relays import Relays
+from decube.parts.orchestrator.service_proxy.relays import TcpRelay
 
 
 async def test_an_endpoint_can_finish_after_its_client_has_left() -> None:
@@ -19,7 +19,7 @@ async def test_an_endpoint_can_finish_after_its_client_has_left() -> None:
         writer.close()
         ended.set()
 
-    relays = Relays()
+    relays = TcpRelay()
     endpoint = await asyncio.start_server(serve, "127.0.0.1", 0)
     port = endpoint.sockets[0].getsockname()[1]
     listening = await relays.listen(lambda _: f"127.0.0.1 . {port}", "127.0.0.1", 0)

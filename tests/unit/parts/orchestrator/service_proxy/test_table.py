@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import re
 
-from decube.parts.orchestrator.policies.allowed import allowed_by
+from decube.parts.orchestrator.policies.rules import allow_rules
 from decube.parts.orchestrator.service_proxy.frontends import Frontend
-from decube.parts.orchestrator.service_proxy.table import FIRST_CHAINS, FIRST_TABLE, TABLE, Changes
+from decube.parts.orchestrator.service_proxy.table import (
+    INITIAL_CHAINS,
+    INITIAL_TABLE,
+    TABLE,
+    TableDelta,
+)
 
 WEB = "10.96.0.10 . 6 . 80"
 A, B, C = (f"10.244.1.{number} . 8080" for number in (1, 2, 3))
@@ -14,7 +19,7 @@ A, B, C = (f"10.244.1.{number} . 8080" for number in (1, 2, 3))
 
 def check(old: Frontend | None, new: Frontend | None, *expected: str) -> None:
     """Compare the commands, without those for chains."""
-    changes = Changes(set(FIRST_CHAINS))
+    changes = TableDelta(set(INITIAL_CHAINS))
     changes.move(WEB, old, new)
     lines = [line for line in changes.text().splitlines() if " element " in line]
     assert [line.replace(f"element {TABLE} ", "").replace(WEB, "W") for line in lines] == [
@@ -56,9 +61,9 @@ def test_clients_from_outside_can_have_other_endpoints() -> None:
 
 
 def test_a_chain_is_added_once_for_an_unusual_number_of_slots() -> None:
-    chains = set(FIRST_CHAINS)
+    chains = set(INITIAL_CHAINS)
     for number, expected in enumerate((1, 0, 0)):
-        changes = Changes(chains)
+        changes = TableDelta(chains)
         changes.move(f"10.96.0.{number} . 6 . 80", None, Frontend((A, B) * 33))
         assert changes.needs_chains == bool(expected)
         assert changes.text().count("add chain") == expected
@@ -78,5 +83,5 @@ def test_rules_avoid_what_some_versions_of_nft_reject() -> None:
     """1.0.2: a number generator in a key, and a range of one port. 1.0.6: `meta l4proto` keys."""
     ports = [{"port": 80}, {"port": 81, "endPort": 81}, {"port": "http"}]
     policy = {"metadata": {"namespace": "a"}, "spec": {"ingress": [{"ports": ports}]}}
-    text = " ".join([FIRST_TABLE, *(rule.expression for rule in allowed_by(policy, "Ingress"))])
+    text = " ".join([INITIAL_TABLE, *(rule.expression for rule in allow_rules(policy, "Ingress"))])
     assert not re.search(r"typeof|l4proto|\. (numgen|jhash)|\b(\d+)-\2\b", text)

@@ -20,7 +20,7 @@ import structlog
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.programs import run_program
 from decube.parts.orchestrator.model.networks import POD_NETWORK, SERVICE_NETWORK
-from decube.parts.orchestrator.service_proxy.programs import commit, has_rules
+from decube.parts.orchestrator.service_proxy.nft import commit, has_rules
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -38,12 +38,12 @@ _log = structlog.get_logger("decube.agent")
 
 async def ensure_local_addresses(addresses: Sequence[str]) -> None:
     """Give this machine addresses that all nodes have. Raises `Unavailable`."""
-    if not all(map(is_local, addresses)):
+    if not all(map(is_local_address, addresses)):
         lines = "".join(f"address replace {address}/32 dev lo\n" for address in addresses)
         await run_program("ip", "-batch", "-", text=lines)
 
 
-def is_local(address: str) -> bool:
+def is_local_address(address: str) -> bool:
     """Return whether this machine has an address. Sends nothing."""
     # `bind` would also accept the address of another machine, with the sysctl `ip_nonlocal_bind`.
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
@@ -54,7 +54,7 @@ def is_local(address: str) -> bool:
         return bool(probe.getsockname()[0] == address)
 
 
-def is_free(directory: Path) -> bool:
+def owns_cni_config(directory: Path) -> bool:
     """Return whether no other program has configured the network of pods."""
     others = [file for file in _configurations(directory) if file.name != FILE]
     if others:

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
-    from decube.parts.orchestrator.agent.network.policies import Policies
+    from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
     from decube.parts.orchestrator.agent.pods.static_pods import StaticPods
     from decube.parts.orchestrator.agent.references import ReferencedObjects
     from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
@@ -61,7 +61,7 @@ class NodeContext:
         clock: Clock,
         *,
         references: ReferencedObjects,
-        policies: Policies | None,
+        policies: NetworkPolicyController | None,
         static_pods: StaticPods,
         name: str,
         address: str,

@@ -19,14 +19,18 @@ from decube.client.tls import insecure_tls_context
 from decube.containers.simulated import namespaces
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.http.messages import MalformedMessage, encode_request_head, is_success, read_status
-from decube.parts.orchestrator.agent.network.api_address import API_PORT
-from decube.parts.orchestrator.agent.network.running import DNS_PORT
+from decube.parts.orchestrator.agent.network.manager import API_PORT, DNS_PORT
 from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, SERVICE_NETWORK
+from decube.parts.orchestrator.service_proxy.frontends import Frontend
+from decube.parts.orchestrator.service_proxy.netlink import encode_batch, send_batch
+from decube.parts.orchestrator.service_proxy.nft import has_table
+from decube.parts.orchestrator.service_proxy.table import INITIAL_CHAINS, TableDelta
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable
 
     from decube.containers.simulated.network import CniNetwork
+    from decube.parts.orchestrator.agent.traffic.probes import Outcome, TrialPod
 
 PORT: Final = 8080
 SERVICE_ADDRESS: Final = str(SERVICE_NETWORK.network_address)
@@ -136,3 +140,43 @@ async def _connection(
         raise Unavailable(f"{host}:{port} does not respond") from error
     except OSError as error:
         raise Unavailable(f"{host}:{port}: {system_reason(error) or 'closed'}") from error
+
+
+# MERGED Sends traffic through the network of a node, as its agent has set it up.
+# MERGED
+# MERGED The trial Service is two elements in the agent's table, at an address that the agent never uses.
+
+_ADDRESS: Final = f"{SERVICE_ADDRESS} . 6 . {SERVICE_PORT}"
+
+
+async def probe_live_node(network: CniNetwork) -> list[Outcome]:
+    """Return whether a pod reaches a pod, a Service, DNS and the API. Raises `Unavailable`."""
+    async with trial_pods(network) as (client, server):
+        attempts = (
+            connect(client, server.address, PORT),
+            connect_through_service(client, server),
+            resolve(client),
+            request_api(client),
+        )
+        return await asyncio.gather(*map(outcome_of, attempts))
+
+
+async def connect_through_service(client: TrialPod, server: TrialPod) -> str:
+    """Add a Service for the server, connect to it, and remove it. Raises `Unavailable`."""
+    if not await has_table():
+        raise Unavailable("the rules of Services are not loaded")
+    frontend = Frontend((f"{server.address} . {PORT}",))
+    with suppress(Unavailable):  # It only exists after a check that was killed.
+        _change(frontend, None)
+    _change(None, frontend)
+    try:
+        return await connect(client, SERVICE_ADDRESS, SERVICE_PORT)
+    finally:
+        with suppress(Unavailable):  # The agent can have replaced the table.
+            _change(frontend, None)
+
+
+def _change(old: Frontend | None, new: Frontend | None) -> None:
+    changes = TableDelta(set(INITIAL_CHAINS))
+    changes.move(_ADDRESS, old, new)
+    send_batch(encode_batch([changes]))

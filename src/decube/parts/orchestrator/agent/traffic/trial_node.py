@@ -20,21 +20,23 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.programs import run_program
 from decube.parts.orchestrator.agent.network import setup
-from decube.parts.orchestrator.agent.network.api_address import API_PORT
-from decube.parts.orchestrator.agent.network.policy_plan import LocalPod, plan_chains, read_policy
-from decube.parts.orchestrator.agent.network.policy_rules import PolicyRules
-from decube.parts.orchestrator.agent.network.running import DNS_PORT
+from decube.parts.orchestrator.agent.network.manager import API_PORT, DNS_PORT
+from decube.parts.orchestrator.agent.network.policy_table import (
+    LocalPod,
+    PolicyTable,
+    parse_policy,
+    plan_chains,
+)
 from decube.parts.orchestrator.agent.traffic import probes
-from decube.parts.orchestrator.agent.traffic.live_node import connect_through_service
-from decube.parts.orchestrator.dns.answering import Answers
-from decube.parts.orchestrator.dns.forwarding import Forwarder
-from decube.parts.orchestrator.dns.records import names_of
-from decube.parts.orchestrator.dns.serving import DatagramServer, listening_sockets
-from decube.parts.orchestrator.dns.zone import Zone
+from decube.parts.orchestrator.agent.traffic.probes import connect_through_service
+from decube.parts.orchestrator.dns.forwarder import Forwarder
+from decube.parts.orchestrator.dns.listeners import UdpListener, listening_sockets
+from decube.parts.orchestrator.dns.resolver import Resolver
+from decube.parts.orchestrator.dns.zone import Zone, service_records
 from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS, POD_NETWORK
-from decube.parts.orchestrator.service_proxy.diagnosis import find_missing_features
-from decube.parts.orchestrator.service_proxy.kernel import KernelRules
-from decube.parts.orchestrator.service_proxy.wanted import Wanted
+from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
+from decube.parts.orchestrator.service_proxy.nft import find_missing_features
+from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
@@ -62,8 +64,8 @@ async def try_rules() -> str:
         await setup.ensure_masquerade(_POD_RANGE, is_known=False)
         if missing := await find_missing_features():
             raise Unavailable("; ".join(f"{name}: {reason}" for name, reason in missing.items()))
-        rules, pod = PolicyRules(), LocalPod("default", {}, str(POD_NETWORK[2]))
-        await rules.apply(plan_chains([pod], [*filter(None, [read_policy(_POLICY)])]))
+        rules, pod = PolicyTable(), LocalPod("default", {}, str(POD_NETWORK[2]))
+        await rules.apply(plan_chains([pod], [*filter(None, [parse_policy(_POLICY)])]))
         if reason := next(iter(rules.rejected.values()), rules.ipv6_error):
             raise Unavailable(f"network policies: {reason}")
 
@@ -137,18 +139,18 @@ async def _read_firewall() -> list[tuple[str, str]]:
 
 
 async def _connect_through_service(client: TrialPod, server: TrialPod) -> str:
-    wanted = Wanted("trial")
+    wanted = DesiredState("trial")
     wanted.node = wanted.node._replace(pod_ranges=(_POD_RANGE,))
-    await KernelRules().apply(wanted)
+    await NftablesProxier().apply(wanted)
     return await connect_through_service(client, server)
 
 
 async def _resolve(client: TrialPod) -> str:
     zone = Zone("cluster.local", DNS_ADDRESS)
-    zone.replace(("default", "kubernetes"), names_of(_API_SERVICE, (), zone.domain))
+    zone.replace(("default", "kubernetes"), service_records(_API_SERVICE, (), zone.domain))
     datagrams, stream = listening_sockets(DNS_ADDRESS, DNS_PORT)
     with datagrams, stream:
-        server = DatagramServer(datagrams, Answers(zone, Forwarder(list, SystemClock())))
+        server = UdpListener(datagrams, Resolver(zone, Forwarder(list, SystemClock())))
         serving = asyncio.create_task(server.run(), name="trial-dns")
         try:
             return await probes.resolve(client)

@@ -1,0 +1,90 @@
+"""The kernel gets the same rules directly as through `nft`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import subprocess
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.loopback_only import LoopbackOnly
+from tests.support.services import changes, endpoint, node, service, slice_of
+from tests.support.tools import require
+
+from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
+from decube.parts.orchestrator.service_proxy.frontends import Frontend
+from decube.parts.orchestrator.service_proxy.netlink import can_encode, encode_batch, send_batch
+from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
+from decube.parts.orchestrator.service_proxy.table import INITIAL_CHAINS, TableDelta
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+@pytest.fixture
+def machine() -> Iterator[LoopbackOnly]:
+    require("nft")
+    made = LoopbackOnly()
+    yield made
+    made.close()
+
+
+def elements() -> dict[str, list[str]]:
+    """Return the elements of all sets, which the kernel has in any order."""
+    command = ["nft", "--json", "list", "table", "ip", "decube_services"]
+    done = subprocess.run(command, check=True, capture_output=True)
+    found: dict[str, list[str]] = {}
+    for one in json.loads(done.stdout)["nftables"]:
+        for kind in ("map", "set"):
+            if kind in one:
+                found[one[kind]["name"]] = sorted(map(json.dumps, one[kind].get("elem", ())))
+    return found
+
+
+def wanted() -> DesiredState:
+    """Return Services of all kinds, and pods on the own node."""
+    found = DesiredState("node-1")
+    found.see_node(changes(node("node-1", "192.0.2.1", "10.244.1.0/24")))
+    ports: list[dict[str, Any]] = [{"port": 80, "protocol": "TCP", "nodePort": 30080}]
+    found.see_services(
+        changes(
+            service("first", "10.96.1.1"),
+            service("second", "10.96.1.2", sessionAffinity="ClientIP"),
+            service(
+                "third", "10.96.1.3", type="NodePort", ports=ports, externalTrafficPolicy="Local"
+            ),
+            service("empty", "10.96.1.4", ports=[{"port": 53, "protocol": "UDP"}]),
+        )
+    )
+    pods = [endpoint(f"10.244.{number}.7", f"node-{number}") for number in (1, 2)]
+    found.see_slices(changes(*(slice_of(name, *pods) for name in ("first", "second", "third"))))
+    return found
+
+
+def test_both_ways_lead_to_the_same_elements(machine: LoopbackOnly) -> None:
+    """The second table replaces the first one, which only `nft` does."""
+    with machine.entered():
+        rules, services = NftablesProxier(), wanted()
+        asyncio.run(rules.apply(services))
+        directly = elements()
+        assert len(directly["services"]) == 5
+        assert len(directly["endpoints"]) > 60
+        assert len(directly["local_endpoints"]) == 1
+        rules.is_known = False
+        asyncio.run(rules.apply(services))
+        assert elements() == directly
+
+
+def test_a_refused_change_changes_nothing(machine: LoopbackOnly) -> None:
+    with machine.entered():
+        asyncio.run(NftablesProxier().apply(wanted()))
+        before = elements()
+        parts = [TableDelta(set(INITIAL_CHAINS)) for _ in range(2)]
+        parts[0].move("10.96.5.5 . 6 . 80", None, Frontend(("10.244.1.2 . 80",)))
+        parts[1].move("10.96.5.6 . 6 . 80", Frontend(("10.244.1.2 . 80",)), None)
+        assert all(map(can_encode, parts))
+        with pytest.raises(Unavailable, match="No such file"):
+            send_batch(encode_batch(parts))
+        assert elements() == before

@@ -1,0 +1,81 @@
+"""The proxy follows a real server, and its rules outlive it."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.orchestrator import Orchestrator
+from tests.support.pod_network import PodNetwork, ask
+from tests.support.services import ADDRESS, endpoint, node, service, slice_of
+from tests.support.tools import require
+from tests.support.waiting import WAIT_S_MAX
+
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.informer import Informer, SharedInformer
+from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.kit.clock import SystemClock
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
+from decube.parts.orchestrator.node_state.problems import NodeProblems
+from decube.parts.orchestrator.node_state.services import ServiceInformers
+from decube.parts.orchestrator.service_proxy.nft import remove_rules
+from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.support.pod_network import Pod
+
+    from decube.client.kubernetes.kubeconfig import ClientConfig
+
+
+@pytest.fixture
+def network() -> Iterator[PodNetwork]:
+    require("nft")
+    require("conntrack")
+    made = PodNetwork()
+    yield made
+    made.close()
+
+
+async def wait_until_answered(client: Pod, expected: str) -> None:
+    async with asyncio.timeout(WAIT_S_MAX):
+        while True:
+            with suppress(OSError):
+                if (await asyncio.to_thread(ask, client, ADDRESS, 80))[0] == expected:
+                    return
+            await asyncio.sleep(0.02)
+
+
+async def check(access: ClientConfig, machine: str, pods: list[Pod]) -> None:
+    """Create a Service, let it lead to another pod, and remove its rules."""
+    api = KubernetesClient(access)
+    await api.call("POST", NODES.path(), node("one", machine, "10.244.1.0/24"))
+    await api.call("POST", SERVICES.path("default"), service())
+    part = slice_of("web", endpoint(pods[0].address, "one"))
+    await api.call("POST", ENDPOINT_SLICES.path("default"), part)
+    objects = ServiceInformers(api)
+    nodes = SharedInformer(Informer(api, NODES))
+    running = ServiceProxy(nodes, objects, "one", NodeProblems(), SystemClock())
+    proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
+    await wait_until_answered(pods[0], pods[0].address)
+    part["endpoints"] = [endpoint(pods[1].address, "one")]
+    await api.call("PUT", ENDPOINT_SLICES.path("default", "web-a"), part)
+    await wait_until_answered(pods[0], pods[1].address)
+    proxy.cancel()
+    await asyncio.wait([proxy])
+    api.close()
+    assert ask(pods[0], ADDRESS, 80)[0] == pods[1].address
+    await remove_rules()
+    with pytest.raises(OSError, match=r"timed out|unreachable|refused"):
+        ask(pods[0], ADDRESS, 80)
+
+
+def test_the_proxy_follows_the_server(network: PodNetwork, tmp_path: Path) -> None:
+    machine, pods = network.machines[0], [network.add_pod(1, number) for number in (2, 3)]
+    with machine.entered(), Orchestrator(tmp_path) as server:
+        server.ensure_started()
+        asyncio.run(check(load_client_config(server.kubeconfig), machine.address, pods))

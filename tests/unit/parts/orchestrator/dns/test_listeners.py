@@ -1,0 +1,114 @@
+"""The sockets of the server: any bytes, many questions, and many connections."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+import dns.asyncquery
+import dns.message
+import dns.rcode
+import pytest
+from tests.support.cluster_names import service, texts, zone_of
+from tests.support.upstream_dns import upstream_dns
+
+from decube.kit.clock import ManualClock
+from decube.parts.orchestrator.dns.forwarder import Forwarder
+from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener, listening_sockets
+from decube.parts.orchestrator.dns.resolver import Resolver
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+
+    from tests.support.upstream_dns import UpstreamDns
+
+WEB = "web.default.svc.cluster.local"
+
+
+@asynccontextmanager
+async def serving(upstream: UpstreamDns) -> AsyncIterator[int]:
+    """Run both servers; yield their port."""
+    zone = zone_of((service("web", clusterIP="10.96.0.7"), []))
+    answers = Resolver(zone, Forwarder(lambda: [upstream.address], ManualClock()))
+    datagrams, stream = listening_sockets("127.0.0.1", 0)
+    with datagrams, stream:
+        tasks = [
+            asyncio.create_task(UdpListener(datagrams, answers, waiting_max=10).run()),
+            asyncio.create_task(TcpListener(stream, answers).run()),
+        ]
+        try:
+            yield datagrams.getsockname()[1]
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@pytest.fixture
+async def upstream() -> AsyncIterator[UpstreamDns]:
+    async with upstream_dns() as found:
+        yield found
+
+
+@pytest.mark.parametrize(
+    ("change", "code"),
+    [
+        (lambda message: message[:20], "FORMERR"),
+        (lambda message: message[:2] + b"\x28" + message[3:], "NOTIMP"),
+        (lambda message: message[:4] + b"\0\2" + message[6:], "FORMERR"),
+    ],
+)
+async def test_invalid_messages_are_refused(
+    upstream: UpstreamDns, change: Callable[[bytes], bytes], code: str
+) -> None:
+    async with serving(upstream) as port:
+        loop = asyncio.get_running_loop()
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+            client.settimeout(0)
+            client.connect(("127.0.0.1", port))
+            valid = dns.message.make_query(WEB, "A").to_wire()
+            # Answers and fragments of headers get none: two servers could go on forever.
+            for message in (valid[:2] + b"\x80" + valid[3:], valid[:5], change(valid)):
+                client.send(message)
+            answer = await loop.sock_recv(client, 512)
+            assert dns.rcode.to_text(dns.message.from_wire(answer).rcode()) == code
+
+
+async def test_a_connection_can_have_many_questions(upstream: UpstreamDns) -> None:
+    async with serving(upstream) as port:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        for name, expected in ((WEB, ["10.96.0.7"]), ("no.test", ["NXDOMAIN"])) * 2:
+            question = dns.message.make_query(name, "A").to_wire()
+            writer.write(len(question).to_bytes(2, "big") + question)
+            size = int.from_bytes(await reader.readexactly(2), "big")
+            assert texts(dns.message.from_wire(await reader.readexactly(size))) == expected
+        writer.close()
+        await writer.wait_closed()
+
+
+async def test_questions_beyond_the_limit_fail_at_once(upstream: UpstreamDns) -> None:
+    """Names of the cluster have answers even then."""
+    upstream.is_silent = True
+    async with serving(upstream) as port:
+        loop = asyncio.get_running_loop()
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+            client.settimeout(0)
+            client.connect(("127.0.0.1", port))
+            for number in range(11):
+                client.send(dns.message.make_query(f"{number}.test", "A").to_wire())
+            answer = dns.message.from_wire(await loop.sock_recv(client, 512))
+            assert texts(answer) == ["SERVFAIL"]
+            assert answer.question[0].name.to_text() == "10.test."
+        answer = await dns.asyncquery.udp(dns.message.make_query(WEB, "A"), "127.0.0.1", port=port)
+        assert texts(answer) == ["10.96.0.7"]
+
+
+async def test_connections_beyond_the_limit_are_closed(upstream: UpstreamDns) -> None:
+    async with serving(upstream) as port:
+        opened = [await asyncio.open_connection("127.0.0.1", port) for _ in range(101)]
+        assert await opened[-1][0].read() == b""
+        for _, writer in opened:
+            writer.close()
+            await writer.wait_closed()

@@ -1,0 +1,37 @@
+"""The machine's name servers are those of its file, at any time."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.kit.clock import ManualClock
+from decube.parts.orchestrator.dns.resolv_conf import NameServer, ResolvConf, parse_name_servers
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def test_lines_without_an_address_are_ignored() -> None:
+    text = """
+    # nameserver 192.0.2.9
+    search example.com
+    nameserver 192.0.2.1  # the first
+    nameserver
+    nameserver 192.0.2
+    nameserver fe80::1%eth0
+    nameserver 192.0.2.1
+    """
+    assert parse_name_servers(text) == (NameServer("192.0.2.1"), NameServer("fe80::1%eth0"))
+
+
+async def test_changes_of_the_file_are_followed(tmp_path: Path) -> None:
+    clock, path = ManualClock(), tmp_path / "resolv.conf"
+    found = ResolvConf(path, clock)
+    assert found.servers() == ()
+    for host in ("192.0.2.1", "192.0.2.2"):
+        path.write_text(f"nameserver {host}\n")
+        await clock.advance(2)
+        assert found.servers() == (NameServer(host),)
+    path.unlink()
+    await clock.advance(2)
+    assert found.servers() == (NameServer("192.0.2.2"),)

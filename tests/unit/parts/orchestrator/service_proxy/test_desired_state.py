@@ -1,0 +1,93 @@
+"""Addresses of Services lead to the right endpoints, on one node."""
+
+from __future__ import annotations
+
+import pytest
+from tests.support.services import ADDRESS, changes, endpoint, node, service, slice_of
+
+from decube.client.kubernetes.informer import Change
+from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
+from decube.parts.orchestrator.service_proxy.frontends import Frontend, assign_affinity_slots
+
+WEB = f"{ADDRESS} . 6 . 80"
+OWN, OTHER = "10.244.1.2", "10.244.2.2"
+
+
+@pytest.fixture
+def wanted() -> DesiredState:
+    made = DesiredState("one")
+    made.see_node(changes(node("one", "10.99.0.1", "10.244.1.0/24")))
+    made.see_slices(changes(slice_of("web", endpoint(OWN, "one"), endpoint(OTHER, "two"))))
+    return made
+
+
+def test_only_changed_addresses_are_reported(wanted: DesiredState) -> None:
+    wanted.see_services(changes(service(), service("other", "10.96.0.11")))
+    assert wanted.update() == {WEB, "10.96.0.11 . 6 . 80"}
+    assert wanted.frontends[WEB].endpoints == (f"{OWN} . 8080", f"{OTHER} . 8080")
+    wanted.see_services(changes(service()))
+    assert not wanted.update()
+    wanted.see_slices([Change(("default", "web-a"), None)])
+    assert wanted.update() == {WEB}
+    assert wanted.frontends[WEB] == Frontend(())
+    wanted.see_services([Change(("default", "web"), None)])
+    assert wanted.update() == {WEB}
+    assert WEB not in wanted.frontends
+
+
+@pytest.mark.parametrize(
+    "made",
+    [
+        service(address="None"),
+        service(address="", type="ExternalName"),
+        service("kubernetes", "10.96.0.1"),
+    ],
+)
+def test_some_services_need_no_rules(wanted: DesiredState, made: dict[str, object]) -> None:
+    wanted.see_services(changes(made))
+    assert not wanted.update()
+
+
+def test_endpoints_of_several_slices_and_named_ports_are_joined(wanted: DesiredState) -> None:
+    ports = [{"name": "a", "port": 80}, {"name": "b", "port": 81}]
+    first, second = slice_of("web", endpoint(OWN)), slice_of("web", endpoint(OTHER), suffix="b")
+    first["ports"] = [{"name": "a", "port": 1}, {"name": "b", "port": 2}]
+    second["ports"] = [{"name": "a", "port": 3}]
+    wanted.see_slices(changes(first, second))
+    wanted.see_services(changes(service(ports=ports)))
+    wanted.update()
+    found = {address: frontend.endpoints for address, frontend in wanted.frontends.items()}
+    assert found == {
+        f"{ADDRESS} . 6 . 80": (f"{OWN} . 1", f"{OTHER} . 3"),
+        f"{ADDRESS} . 6 . 81": (f"{OWN} . 2",),
+    }
+
+
+def test_an_address_belongs_to_the_older_of_two_services(wanted: DesiredState) -> None:
+    shared = "192.0.2.1 . 6 . 80"
+    old, new = (service(name, ADDRESS, externalIPs=["192.0.2.1"]) for name in ("web", "new"))
+    new["spec"] |= {"clusterIP": "10.96.0.11", "clusterIPs": ["10.96.0.11"]}
+    new["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
+    wanted.see_services(changes(new, old))
+    wanted.update()
+    assert wanted.frontends[shared].endpoints
+    wanted.see_services([Change(("default", "web"), None)])
+    assert wanted.update() == {WEB, shared}
+    assert wanted.update() == {shared}
+    assert wanted.frontends[shared] == Frontend(())
+    assert not wanted.is_outdated
+
+
+def test_a_new_address_of_the_node_moves_node_ports(wanted: DesiredState) -> None:
+    ports = [{"port": 80, "nodePort": 30080}]
+    wanted.see_services(changes(service(type="NodePort", ports=ports)))
+    assert wanted.update() == {WEB, "10.99.0.1 . 6 . 30080"}
+    wanted.see_node(changes(node("one", "10.99.0.7", "10.244.1.0/24")))
+    assert wanted.update() == {"10.99.0.1 . 6 . 30080", "10.99.0.7 . 6 . 30080"}
+
+
+def test_clients_move_only_from_removed_and_to_new_endpoints() -> None:
+    four = tuple(f"10.244.1.{number} . 80" for number in range(4))
+    before, after = assign_affinity_slots(four), assign_affinity_slots(four[1:])
+    assert set(before) == set(four)
+    assert all(new == old for old, new in zip(before, after, strict=True) if old != four[0])

@@ -1,0 +1,19 @@
+"""The kernel's list of connections is read."""
+
+from __future__ import annotations
+
+from decube.parts.orchestrator.service_proxy.nft import Flow, parse_flows
+
+LISTING = """\
+udp      17 26 src=10.244.2.3 dst=10.96.0.10 sport=40000 dport=53 src=10.244.1.2 dst=10.244.2.3 \
+sport=8080 dport=40000 mark=0 use=1
+udp      17 29 src=10.0.0.1 dst=10.0.0.2 sport=68 dport=67 [UNREPLIED] src=10.0.0.2 dst=10.0.0.1 \
+sport=67 dport=68 mark=0 use=1
+"""
+
+
+def test_flows_have_the_address_and_the_endpoint() -> None:
+    assert parse_flows(LISTING) == {
+        Flow("10.96.0.10 . 17 . 53", "10.244.1.2 . 8080"),
+        Flow("10.0.0.2 . 17 . 67", "10.0.0.2 . 67"),
+    }
